@@ -78,9 +78,10 @@ fn a_replaced_host_takes_over_and_only_a_deleted_one_is_forgotten() {
     let member = &mesh.nodes[1];
     let (url, token) = (member.client().url(""), member.plan.data.join("admin.token").display().to_string());
     let ask = || run_logmesh(&["query", r#"{app="a"}"#, "--tenant", "shop", "--node", &url, "--token-file", &token]);
-    let (_, _, warnings) =
-        eventually(LONG_TIMEOUT, "the line arrives", || Some(ask()).filter(|(_, lines, _)| lines.contains("paid")));
-    assert!(warnings.contains("the forwarder n3 has been silent") && !warnings.contains("n2"), "{warnings}");
+    let (_, _, warnings) = eventually(LONG_TIMEOUT, "the line arrives, and n2 is not missed", || {
+        Some(ask()).filter(|(_, lines, warnings)| lines.contains("paid") && !warnings.contains("n2"))
+    });
+    assert!(warnings.contains("the forwarder n3 has been silent"), "{warnings}");
 }
 
 /// Starts members that accept the account `logmesh/forwarder`. `forgets` also gives each namespace a tenant.
