@@ -78,6 +78,11 @@ impl JoinWatcher {
                 }
                 continue;
             }
+            // The name of a seed can appear later, and lead to this node alone, as that of a Service in Kubernetes does.
+            if self.join.borrow().cause().is_some() && self.gossip.other_seeds().is_empty() {
+                info!("no other node is known");
+                self.join.send_replace(Join::Joined(None));
+            }
             let since = *silent_since.get_or_insert_with(Instant::now);
             if since.elapsed() >= DIAGNOSE_AFTER {
                 silent_since = Some(Instant::now());
