@@ -406,6 +406,7 @@ const SPAWNS_TASKS: &[&str] = &[
     "query/src/workers.rs",
     "src/forwarding/link.rs",
     "src/http",
+    "src/shell/cluster_events.rs",
     "src/shell/perform.rs",
     "src/shell/tasks.rs",
 ];

@@ -8,6 +8,7 @@ mod audit;
 mod background;
 mod backlog;
 mod catch_up;
+mod cluster_events;
 mod collect;
 mod contacts;
 mod descriptors;

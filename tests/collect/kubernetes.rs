@@ -30,7 +30,7 @@ fn one_watch_provides_the_labels_of_all_pods() {
         let metadata =
             json!({ "name": format!("web-{at}"), "labels": { "app.kubernetes.io/name": "shop", "a.b/team": "red" } });
         let pod = json!({ "metadata": metadata, "spec": { "nodeName": "a", "containers": [{ "name": "web", "image": "web" }] } });
-        eventually(LONG_TIMEOUT, "a pod is created", || {
+        let created = eventually(LONG_TIMEOUT, "a pod is created", || {
             let reply = api.post(
                 "/api/v1/namespaces/default/pods",
                 &[("content-type", "application/json")],
@@ -38,15 +38,16 @@ fn one_watch_provides_the_labels_of_all_pods() {
             );
             reply.ok().filter(|reply| reply.status == 201)
         });
+        created.json()["metadata"]["uid"].as_str().expect("the server gives a uid").to_owned()
     };
-    let write = |at: u32| {
+    let write = |(at, uid): (usize, &String)| {
         host.append(
-            &format!("var/log/pods/default_web-{at}_1/web/0.log"),
+            &format!("var/log/pods/default_web-{at}_{uid}/web/0.log"),
             &format!("{} stdout F hello\n", jiff::Timestamp::now()),
         )
     };
-    (0..10).for_each(create);
-    write(0);
+    let mut uids = Vec::from_iter((0..10).map(create));
+    write((0, &uids[0]));
     let plan =
         host.plan().set("KUBERNETES_SERVICE_HOST", "127.0.0.1").set("KUBERNETES_SERVICE_PORT", &port.to_string());
     let mut node = plan
@@ -60,8 +61,8 @@ fn one_watch_provides_the_labels_of_all_pods() {
     assert!(problem().to_string().contains("401"), "{}", problem());
     host.run("echo secret > token");
     eventually(LONG_TIMEOUT, "the new token is used", || problem().is_null().then_some(()));
-    (10..20).for_each(create);
-    (0..20).for_each(write);
+    uids.extend((10..20).map(create));
+    uids.iter().enumerate().for_each(write);
     wait_count(&node, r#"{namespace="default", app="shop", a_b_team="red"}"#, 20);
     host.run(r#"test "$(grep RequestReceived audit.log | grep -vc '"verb":"create"')" = 1"#);
 }

@@ -400,3 +400,31 @@ fn cause_faults(mesh: &mut Mesh, forwarders: &mut [Node]) {
     mesh.nodes[3].wait_ready();
     wait_for_traffic(mesh.client(3));
 }
+
+#[test]
+fn each_namespace_reaches_its_tenant_although_another_is_not_allowed() {
+    let (_turn, mesh) = (Weight::Light.turn(), members(1));
+    let (key, root) = (create_key(&mesh, &json!({ "tenants": ["shop", "bank"] })), mesh.directory().join("root"));
+    for namespace in ["alien", "bank", "shop"] {
+        let directory = root.join(format!("var/log/pods/{namespace}_web_1/main"));
+        fs::create_dir_all(&directory).expect("the directory is ours");
+        let line = format!("{} stdout F from {namespace}\n", jiff::Timestamp::now());
+        fs::write(directory.join("0.log"), line).expect("the file can be written");
+    }
+    let plan = forwarder_plan(&mesh, "web", &key).set("LOGMESH_COLLECT_ROOT", &root.to_string_lossy());
+    let plan = plan.set("LOGMESH_COLLECT_ENABLED", "true").set("LOGMESH_COLLECT_NAMESPACE_TENANTS", "true");
+    let web = start_forwarder(plan.set("KUBERNETES_SERVICE_HOST", ""));
+    for tenant in ["bank", "shop"] {
+        let query = format!(r#"{{namespace="{tenant}"}}"#);
+        eventually(SHORT_TIMEOUT, &query, || {
+            let params = [("query", query.as_str())];
+            let request =
+                mesh.client(0).agent().get(mesh.client(0).url("/loki/api/v1/query_range")).query_pairs(params);
+            let request = request.header("Authorization", mesh.client(0).authorization()?);
+            let answer = request.header("X-Scope-OrgID", tenant).call().ok()?.body_mut().read_to_string().ok()?;
+            answer.contains(&format!("from {tenant}")).then_some(())
+        });
+    }
+    let blocked = || web.client().json("/logmesh/v1/status")["collect"]["blocked"].to_string();
+    eventually(SHORT_TIMEOUT, "the third is named", || blocked().contains("in the tenant alien").then_some(()));
+}

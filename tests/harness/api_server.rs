@@ -38,6 +38,8 @@ struct State {
     /// All changes, each with its resource, such as `pods`. The version of a change is its index plus one.
     changes: Vec<(String, Value)>,
     condition: Condition,
+    /// Watches from earlier versions fail.
+    compacted: usize,
 }
 
 /// The objects that a request asks for.
@@ -95,6 +97,12 @@ impl ApiServer {
         self.state.lock().condition = condition;
     }
 
+    /// Forgets the changes so far, but not the objects.
+    pub(crate) fn compact(&self) {
+        let mut state = self.state.lock();
+        state.compacted = state.changes.len();
+    }
+
     fn change(&self, resource: &str, kind: &str, mut object: Value) {
         let changes = &mut self.state.lock().changes;
         object["metadata"]["resourceVersion"] = (changes.len() + 1).to_string().into();
@@ -133,6 +141,9 @@ fn watch(stream: &mut Stream, state: &Mutex<State>, target: &Target) -> io::Resu
         version => (Vec::new(), version),
     };
     let mut changes = Vec::from_iter(existing.iter().map(|object| json!({ "type": "ADDED", "object": object })));
+    if (1..state.lock().compacted).contains(&number("resourceVersion")) {
+        changes.push(json!({ "type": "ERROR", "object": { "code": 410, "message": "too old resource version" } }));
+    }
     stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n")?;
     while Instant::now() < end {
         for change in changes.iter().map(Value::to_string) {

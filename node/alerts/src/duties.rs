@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use logmesh_protocol::duty::Message;
-pub(crate) use logmesh_protocol::duty::{STATE_BYTES_MAX, Turn};
+pub use logmesh_protocol::duty::{STATE_BYTES_MAX, Turn};
 use logmesh_protocol::id::NodeId;
 use logmesh_runtime::jobs::Outcome;
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
@@ -29,10 +29,10 @@ pub struct Duties {
 }
 
 /// Runs a turn, and returns the next state, which must not exceed [`STATE_BYTES_MAX`].
-pub(crate) type Evaluate = Arc<dyn Fn(Turn) -> BoxFuture<'static, Vec<u8>> + Send + Sync>;
+pub type Evaluate = Arc<dyn Fn(Turn) -> BoxFuture<'static, Vec<u8>> + Send + Sync>;
 
 /// The newest states by key, each with the node that has returned it.
-pub(crate) type States = BTreeMap<String, (NodeId, Vec<u8>)>;
+pub type States = BTreeMap<String, (NodeId, Vec<u8>)>;
 
 type Sources = BTreeMap<&'static str, Arc<Source>>;
 
@@ -58,13 +58,13 @@ impl Default for Duties {
 impl Duties {
     /// Replaces all duties of a source, whose name has no slash. The first call must list all that this node knows, because
     /// it deletes the saved states of the others.
-    pub(crate) fn set(&self, source: &'static str, duties: Vec<(String, Duration)>, evaluate: Evaluate) {
+    pub fn set(&self, source: &'static str, duties: Vec<(String, Duration)>, evaluate: Evaluate) {
         self.sources.send_modify(|sources| _ = sources.insert(source, Arc::new(Source { duties, evaluate })));
     }
 
     /// Returns the newest states of these duties, on whichever nodes they run. If those do not answer, returns what this
     /// node has.
-    pub(crate) async fn states(&self, source: &'static str, keys: Vec<String>) -> States {
+    pub async fn states(&self, source: &'static str, keys: Vec<String>) -> States {
         let (reply, answer) = oneshot::channel();
         let keys = keys.iter().map(|key| full_key(source, key)).collect();
         self.ask(Command::Read(keys, reply), answer).await.unwrap_or_default()

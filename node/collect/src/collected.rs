@@ -1,6 +1,6 @@
 //! The result of a poll: records, and the positions after them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,15 +14,19 @@ use tracing::warn;
 
 use crate::settings::Settings;
 
-/// Records and positions that must be stored in one atomic write.
+/// Records and positions. Each of its [parts](Collected::into_parts) must be stored in one atomic write.
 #[derive(Debug, Default)]
 pub struct Collected {
     /// The positions that have changed, by key. An empty value removes its key. Every record changes a position.
     pub positions: Vec<(String, Vec<u8>)>,
     /// Whether the next poll should follow without a pause.
     pub has_more: bool,
+    /// The namespace that is the tenant of a part. Empty for `collect.tenant`.
+    pub namespace: String,
     pub(crate) records: Vec<Record>,
     bytes: usize,
+    /// The parts of namespaces.
+    pub(crate) parts: BTreeMap<String, Collected>,
 }
 
 #[derive(Debug)]
@@ -40,7 +44,23 @@ pub(crate) type Labels = BTreeMap<String, String>;
 impl Collected {
     /// Returns the approximate memory of the records.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.parts.values().map(Self::bytes).sum::<usize>()
+    }
+
+    /// Returns the records and the positions of each tenant.
+    pub fn into_parts(mut self) -> impl Iterator<Item = Self> {
+        std::mem::take(&mut self.parts).into_values().chain([self])
+    }
+
+    /// Returns the earliest and the latest time of a part.
+    pub fn span(&self) -> Option<(Timestamp, Timestamp)> {
+        let times = self.records.iter().map(|record| record.time);
+        times.clone().min().zip(times.max())
+    }
+
+    /// Removes the records with these times from a part.
+    pub fn remove(&mut self, times: &BTreeSet<Timestamp>) {
+        self.records.retain(|record| !times.contains(&record.time));
     }
 
     /// Returns the number of records up to and including a time.
@@ -68,6 +88,14 @@ impl Collected {
             }
         }
         Ok(encoded.finish())
+    }
+
+    pub(crate) fn part(&mut self, namespace: &str) -> &mut Self {
+        if namespace.is_empty() {
+            return self;
+        }
+        let new = || Self { namespace: namespace.to_owned(), ..Self::default() };
+        self.parts.entry(namespace.to_owned()).or_insert_with(new)
     }
 
     pub(crate) fn push(&mut self, record: Record) {

@@ -1,6 +1,6 @@
 //! The crate's public API: polls all sources of a host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use logmesh_base::time::Timestamp;
@@ -36,20 +36,28 @@ impl Collector {
         Ok(Self { files: Files::new(&settings, Access::new(&host.data), jobs, pods, positions), journal })
     }
 
-    /// Returns new records and the positions after them. The result of the previous call must have been stored.
+    /// Returns new records and the positions after them. The result of the previous call must have been stored,
+    /// apart from the parts that are [held](Collector::set_held).
     pub fn poll(&mut self, now: Timestamp) -> Collected {
         let mut collected = Collected::default();
-        if let Some(journal) = &mut self.journal {
+        if let Some(journal) = self.active_journal() {
             journal.poll(now, &mut collected);
         }
         self.files.poll(now, &mut collected);
+        collected.has_more |= collected.parts.values().any(|part| part.has_more);
         collected
+    }
+
+    /// Sets the [namespaces](Collected::namespace) of the parts that the caller keeps to store them later. Polls return
+    /// nothing for these.
+    pub fn set_held(&mut self, namespaces: BTreeSet<String>) {
+        self.files.tenants.held = namespaces;
     }
 
     /// Notes that the result of the last poll is stored.
     pub fn handle_stored(&mut self) {
         self.files.handle_stored();
-        self.journal.iter_mut().for_each(Journal::handle_stored);
+        self.active_journal().into_iter().for_each(Journal::handle_stored);
     }
 
     /// Notes that the result of the last poll is not stored yet. Opens new files, so that a rotation cannot remove
@@ -71,6 +79,10 @@ impl Collector {
     /// Returns the state of each source.
     pub fn status(&self, now: Timestamp) -> Vec<SourceStatus> {
         self.journal.iter().map(|journal| journal.status(now)).chain(self.files.status(now)).collect()
+    }
+
+    fn active_journal(&mut self) -> Option<&mut Journal> {
+        self.journal.as_mut().filter(|_| !self.files.tenants.held.contains(""))
     }
 }
 

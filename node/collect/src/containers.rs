@@ -24,6 +24,30 @@ pub(crate) struct Fragment<'a> {
     pub(crate) is_partial: bool,
 }
 
+/// The parts of the path `/var/log/pods/NAMESPACE_POD_UID/CONTAINER/0.log`.
+pub(crate) struct PodLog<'a> {
+    /// `NAMESPACE_POD_UID`.
+    pub(crate) directory: &'a str,
+    pub(crate) namespace: &'a str,
+    pub(crate) pod: &'a str,
+    pub(crate) container: &'a str,
+}
+
+impl<'a> PodLog<'a> {
+    pub(crate) fn parse(log: &'a str) -> Option<Self> {
+        let mut directories = log.rsplit('/').skip(1);
+        let (container, directory) = (directories.next()?, directories.next()?);
+        let (namespace, rest) = directory.split_once('_')?;
+        Some(Self { directory, namespace, pod: rest.split_once('_')?.0, container })
+    }
+
+    pub(crate) fn labels(&self) -> Labels {
+        let Self { namespace, pod, container, .. } = *self;
+        let job = format!("{namespace}/{container}");
+        labels_of([("namespace", namespace), ("pod", pod), ("container", container), ("job", &job)])
+    }
+}
+
 /// Decodes a line. A line that does not have the format is kept as it is.
 pub(crate) fn decode(format: Format, line: &str) -> Fragment<'_> {
     let decoded = match format {
@@ -49,16 +73,6 @@ pub(crate) fn fragment_bytes(line: &[u8]) -> Cow<'_, [u8]> {
         while log.pop_if(|byte| matches!(byte, b'\r' | b'\n')).is_some() {}
     }
     log.into()
-}
-
-/// Returns the labels in `/var/log/pods/NAMESPACE_POD_UID/CONTAINER/0.log`.
-pub(crate) fn pod_labels(log: &Path) -> Option<Labels> {
-    let mut directories = log.iter().rev().skip(1);
-    let container = directories.next()?.to_str()?;
-    let (namespace, rest) = directories.next()?.to_str()?.split_once('_')?;
-    let (pod, _) = rest.split_once('_')?;
-    let job = format!("{namespace}/{container}");
-    Some(labels_of([("namespace", namespace), ("pod", pod), ("container", container), ("job", &job)]))
 }
 
 /// Returns the labels of a Docker container. They come from the file next to its log, because access to Docker's socket
@@ -107,7 +121,7 @@ fn stream_index(name: &str) -> Option<usize> {
     STREAMS.iter().position(|stream| *stream == name)
 }
 
-fn parse_time(text: &str) -> Option<Timestamp> {
+pub(crate) fn parse_time(text: &str) -> Option<Timestamp> {
     text.parse::<jiff::Timestamp>().ok()?.as_nanosecond().try_into().ok().map(Timestamp::from_nanos)
 }
 

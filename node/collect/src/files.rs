@@ -27,6 +27,7 @@ use crate::job::Job;
 use crate::pods::Pods;
 use crate::settings::{Format, Settings, Start};
 use crate::status::SourceStatus;
+use crate::tenants::Tenants;
 use crate::times::between;
 
 /// The files of all jobs.
@@ -39,6 +40,7 @@ pub(crate) struct Files {
     new_jobs: BTreeSet<usize>,
     start: Start,
     pods: Option<Pods>,
+    pub(crate) tenants: Tenants,
     own: OwnLimit,
     open_max: usize,
     known: BTreeMap<u64, Known>,
@@ -98,6 +100,7 @@ impl Files {
             Some((id, Known::new(jobs.iter().position(|job| job.name == position.job), position)))
         };
         let mut known: BTreeMap<u64, Known> = positions.iter().filter_map(restore).collect();
+        pods.iter().for_each(|pods| pods.restore(positions));
         let mut logs = BTreeSet::new();
         for file in known.values_mut().rev().filter(|file| !file.position.is_rotated) {
             file.is_missed = logs.insert(file.position.log.clone()) && file.position.stamp.inode != NO_INODE;
@@ -109,6 +112,7 @@ impl Files {
             jobs,
             start: settings.start,
             pods,
+            tenants: Tenants::new(settings),
             own: OwnLimit::new(settings),
             open_max: settings.open_files_max,
             next_id: known.last_key_value().map_or(0, |(id, _)| id + 1),
@@ -131,7 +135,8 @@ impl Files {
     pub(crate) fn poll(&mut self, now: Timestamp, collected: &mut Collected) {
         self.check(now);
         let in_turn = self.known.range(self.turn..).chain(self.known.range(..self.turn));
-        let due: Vec<u64> = in_turn.filter(|(_, file)| file.has_work()).map(|(id, _)| *id).collect();
+        let is_due = |file: &Known| file.has_work() && !file.is_held(&self.jobs, &self.tenants);
+        let due: Vec<u64> = in_turn.filter(|(_, file)| is_due(file)).map(|(id, _)| *id).collect();
         for id in due {
             if collected.bytes() >= POLL_BYTES {
                 (self.turn, collected.has_more) = (id, true);
@@ -146,16 +151,26 @@ impl Files {
             self.changed.extend(self.known.iter().filter(|(_, file)| file.reader.is_some()).map(|(id, _)| id));
         }
         for id in std::mem::take(&mut self.changed) {
-            let position = self.known.get(&id).map(|file| file.position.encode());
-            collected.positions.push((format!("{FILE_PREFIX}{id}"), position.unwrap_or_default()));
+            let file = self.known.get(&id);
+            let tenant = file.map_or("", |file| file.tenant(&self.jobs, &self.tenants));
+            if self.tenants.held.contains(tenant) {
+                self.changed.insert(id);
+                continue;
+            }
+            let position = file.map(|file| file.position.encode());
+            collected.part(tenant).positions.push((format!("{FILE_PREFIX}{id}"), position.unwrap_or_default()));
         }
+        if self.tenants.held.contains("") {
+            return;
+        }
+        self.pods.iter().for_each(|pods| pods.save(collected));
         for job in std::mem::take(&mut self.new_jobs) {
             collected.put_position(job_key(&self.jobs[job]), &());
         }
     }
 
     pub(crate) fn handle_stored(&mut self) {
-        for file in self.known.values_mut() {
+        for file in self.known.values_mut().filter(|file| !file.is_held(&self.jobs, &self.tenants)) {
             file.storing_bytes = 0;
             file.behind_since = file.behind_since.filter(|_| file.lag_bytes() > 0);
         }
@@ -234,6 +249,7 @@ impl Files {
         let (position, status) = (&mut file.position, &mut self.statuses[job]);
         let (offsets, unread_bytes) = (position.offsets, position.unread_bytes);
         let (job, access, pods) = (&self.jobs[job], &self.access, self.pods.as_ref());
+        let collected = collected.part(self.tenants.of(job, &position.log));
         let mut context =
             Context { now, is_ending: self.is_ending, job, access, pods, own: &mut self.own, status, collected };
         let outcome = reader.read(&mut context, position, file.kind);
@@ -342,6 +358,14 @@ impl Known {
 
     fn state(&self) -> Option<State> {
         self.reader.as_ref().map(|reader| reader.state)
+    }
+
+    fn tenant(&self, jobs: &[Job], tenants: &Tenants) -> &str {
+        self.job.map_or("", |job| tenants.of(&jobs[job], &self.position.log))
+    }
+
+    fn is_held(&self, jobs: &[Job], tenants: &Tenants) -> bool {
+        !tenants.held.is_empty() && tenants.held.contains(self.tenant(jobs, tenants))
     }
 
     fn has_read(&self) -> bool {

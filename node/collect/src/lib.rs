@@ -1,4 +1,5 @@
-//! Reads the logs of a host: files, the systemd journal, and the containers of Docker and Kubernetes.
+//! Reads the logs of a host: files, the systemd journal, and the containers of Docker and Kubernetes. [`Events`] reads
+//! the events of a cluster.
 //!
 //! [`Collector::poll`] returns records together with the positions after them. The caller must store both in one atomic
 //! write before it polls again. A collector that starts from the stored positions then neither loses nor repeats a line.
@@ -8,6 +9,7 @@ mod access;
 mod collected;
 mod collector;
 mod containers;
+mod events;
 mod extract;
 mod files;
 mod globs;
@@ -19,6 +21,7 @@ mod pods;
 mod settings;
 mod stages;
 mod status;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod times;
@@ -26,6 +29,7 @@ mod unknown;
 
 pub use collected::Collected;
 pub use collector::{Collector, POLL_INTERVAL, POSITION_PREFIX};
+pub use events::{Cursor, EVENTS_JOB, Events, Step};
 pub use globs::{escape_glob, split_outside_braces};
 pub use host::Host;
 pub use job::check_label_names;

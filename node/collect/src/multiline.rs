@@ -5,9 +5,10 @@ mod tests;
 mod traces;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use logmesh_ingest::text::without_colours;
-use regex::bytes::Regex;
+use regex::bytes::{Regex, RegexBuilder};
 
 use self::traces::{LANGUAGES, Language, Phase};
 
@@ -20,7 +21,7 @@ enum Rule {
     /// The stack traces of one language, or of all.
     Traces(Option<Language>),
     /// A line that matches begins a record, and all others continue it.
-    FirstLine(Regex),
+    FirstLine(Arc<Regex>),
 }
 
 /// A line, or several that are joined.
@@ -54,6 +55,16 @@ enum Verdict {
 impl Multiline {
     /// Reads the name of a preset or a regular expression. Returns `None` if lines are not joined.
     pub fn parse(typed: &str) -> Result<Option<Self>, String> {
+        Self::parse_with(typed, &RegexBuilder::new(typed))
+    }
+
+    /// Like [`Multiline::parse`], but bounds memory and time. Classes such as `\w` match only ASCII, which keeps them small.
+    pub(crate) fn parse_untrusted(typed: &str) -> Result<Option<Self>, String> {
+        let mut regex = RegexBuilder::new(typed);
+        Self::parse_with(typed, regex.unicode(false).size_limit(REGEX_BYTES_MAX).dfa_size_limit(REGEX_CACHE_BYTES_MAX))
+    }
+
+    fn parse_with(typed: &str, regex: &RegexBuilder) -> Result<Option<Self>, String> {
         let language = LANGUAGES.iter().find(|(name, _)| *name == typed).map(|(_, language)| *language);
         Ok(Some(Self(match typed {
             "" | "none" => return Ok(None),
@@ -64,7 +75,7 @@ impl Multiline {
                     "{word:?} is not none, auto or one of {names}; write a regular expression as \"^{word}\""
                 ));
             }
-            pattern => Rule::FirstLine(Regex::new(pattern).map_err(|error| error.to_string())?),
+            _ => Rule::FirstLine(Arc::new(regex.build().map_err(|error| error.to_string())?)),
         })))
     }
 
@@ -77,6 +88,16 @@ impl Multiline {
                 let begins = first.is_match(&plain) || (plain.len() < line.len() && first.is_match(line.as_bytes()));
                 (if begins { Verdict::Begins } else { Verdict::Continues }, Phase::Text)
             }
+        }
+    }
+}
+
+impl PartialEq for Multiline {
+    fn eq(&self, other: &Self) -> bool {
+        match (&self.0, &other.0) {
+            (Rule::Traces(one), Rule::Traces(other)) => one == other,
+            (Rule::FirstLine(one), Rule::FirstLine(other)) => one.as_str() == other.as_str(),
+            (Rule::Traces(_) | Rule::FirstLine(_), _) => false,
         }
     }
 }
@@ -173,6 +194,9 @@ impl Joinable for String {
     }
 }
 
+/// Maximum size of an untrusted regular expression after compilation, which bounds its time for a byte, and of its cache.
+const REGEX_BYTES_MAX: usize = 16 << 10;
+const REGEX_CACHE_BYTES_MAX: usize = 256 << 10;
 /// The size at which a record ends. The next line begins a new one.
 const RECORD_BYTES_MAX: usize = 128 << 10;
 /// Maximum lines that wait for a later line to decide about them. A guess: enough for a statement of SQL in a message.

@@ -1,67 +1,116 @@
-//! Learns the labels of this host's pods from one watch at the Kubernetes API server.
+//! Learns the labels and annotations of this host's pods from a watch at the Kubernetes API server.
+
+mod pod;
+mod workload;
 
 use std::collections::BTreeMap;
+use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
+use logmesh_base::time::Timestamp;
 use logmesh_kubernetes::{Api, ApiError, Detail};
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use crate::collected::{Labels, labels_of};
+pub(crate) use self::pod::{ANNOTATION_PREFIX, Container, Pod, kubelet_uid, text};
+use crate::collected::{Collected, Labels, POSITION_VERSION, decode_position};
+use crate::containers::PodLog;
 use crate::settings::Settings;
-use crate::unknown;
+use crate::times::between;
 
 /// The pods of this host. The watch ends after this is dropped.
 pub(crate) struct Pods {
     known: Arc<Mutex<Known>>,
-    /// The mark of a stream whose pod is unknown.
-    mark: Labels,
+    /// Stands for all pods that are not known.
+    unknown: Arc<Pod>,
+    /// Takes the present time, to start a check.
+    checks: SyncSender<Timestamp>,
+}
+
+/// The result of looking for the pod of a log.
+pub(crate) struct Found {
+    pub(crate) pod: Arc<Pod>,
+    /// Whether the API server has reported the pod since the start.
+    pub(crate) is_known: bool,
+    /// Whether the pod is unknown, and the API server has not confirmed yet that it lacks the pod.
+    pub(crate) is_awaited: bool,
 }
 
 #[derive(Default)]
 struct Known {
-    /// The labels for streams, by namespace and pod.
-    current: BTreeMap<(String, String), Labels>,
-    /// The pods of the previous request. Deleted pods stay that long, because their logs may still be unread.
-    previous: BTreeMap<(String, String), Labels>,
+    /// The pods by the directories of their logs, which contain their uids.
+    pods: BTreeMap<String, Entry>,
+    /// Whether the exclusions differ from the stored ones.
+    is_unsaved: bool,
+    /// All pods that existed at this time have been reported.
+    checked_at: Option<Timestamp>,
     problem: Option<String>,
 }
 
+struct Entry {
+    pod: Arc<Pod>,
+    /// False if only the stored exclusions of an earlier run are known.
+    is_reported: bool,
+    seen: Instant,
+}
+
+#[derive(Clone)]
 struct Watch {
     api: Api,
-    node: String,
-    wanted: Vec<String>,
+    selector: String,
+    settings: Settings,
     known: Weak<Mutex<Known>>,
 }
 
 impl Pods {
-    /// Starts the watch on a thread of its own.
+    /// Starts the watch and the checks, each on a thread of its own.
     pub(crate) fn watch(settings: &Settings, api: &Api, host: &str) -> Self {
         let known = Arc::<Mutex<Known>>::default();
-        let watch = Watch {
-            api: api.clone(),
-            node: if settings.kubernetes_node.is_empty() { host } else { &settings.kubernetes_node }.to_owned(),
-            wanted: settings.pod_labels.clone(),
-            known: Arc::downgrade(&known),
-        };
-        if let Err(error) = std::thread::Builder::new().name("collect-pods".to_owned()).spawn(|| watch.run()) {
+        let node = if settings.kubernetes_node.is_empty() { host } else { &settings.kubernetes_node };
+        let selector = format!("spec.nodeName={node}");
+        let watch = Watch { api: api.clone(), selector, settings: settings.clone(), known: Arc::downgrade(&known) };
+        let (checker, (checks, wanted)) = (watch.clone(), mpsc::sync_channel(0));
+        let thread = || thread::Builder::new().name("collect-pods".to_owned());
+        if let Err(error) = thread().spawn(|| watch.run()).and(thread().spawn(|| checker.check(wanted))) {
             known.lock().problem = Some(format!("cannot watch the pods: {error}"));
         }
-        let wanted = settings.pod_labels.iter().map(|name| label_name(name)).filter(|name| name != "app");
-        Self { known, mark: unknown::mark(["app".to_owned()].into_iter().chain(wanted)) }
+        Self { known, unknown: Arc::new(Pod::unknown(settings)), checks }
     }
 
-    /// Returns further labels for a stream with `namespace` and `pod`, or `None` if the pod is not known yet.
-    pub(crate) fn labels(&self, stream: &Labels) -> Option<Labels> {
-        let key = (stream.get("namespace")?.clone(), stream.get("pod")?.clone());
+    /// Takes the exclusions that an earlier run has [saved](Pods::save).
+    pub(crate) fn restore(&self, positions: &BTreeMap<String, Vec<u8>>) {
+        let stored = positions.get(EXCLUSIONS_KEY).and_then(|it| decode_position(EXCLUSIONS_KEY, POSITION_VERSION, it));
+        let (stored, mut known): (BTreeMap<String, Labels>, _) = (stored.unwrap_or_default(), self.known.lock());
+        for (directory, exclusions) in stored {
+            let pod = Arc::new(self.unknown.with_exclusions(exclusions));
+            known.pods.entry(directory).or_insert(Entry { pod, is_reported: false, seen: Instant::now() });
+            known.is_unsaved = true;
+        }
+    }
+
+    /// Returns the pod of a log that was opened at `opened_at`. Starts a check if the watch does not report it.
+    pub(crate) fn find(&self, log: &PodLog<'_>, opened_at: Timestamp, now: Timestamp) -> Found {
         let known = self.known.lock();
-        known.current.get(&key).or_else(|| known.previous.get(&key)).cloned()
+        let entry = known.pods.get(log.directory).or_else(|| known.pods.get(&directory(log.namespace, log.pod, "")));
+        let (is_known, waited) = (entry.is_some_and(|entry| entry.is_reported), between(opened_at, now));
+        let is_awaited = !is_known && known.checked_at < Some(opened_at) && waited < OUTAGE_WAIT;
+        if is_awaited && waited >= CHECK_AFTER {
+            // This fails while a check runs. The next poll asks again.
+            let _ = self.checks.try_send(now);
+        }
+        Found { pod: entry.map_or(&self.unknown, |entry| &entry.pod).clone(), is_known, is_awaited }
     }
 
-    /// Returns the mark of a stream for which [`Pods::labels`] has none.
-    pub(crate) fn mark(&self, stream: &Labels) -> Option<Labels> {
-        stream.contains_key("pod").then(|| self.mark.clone())
+    /// Adds the exclusions if they have changed. They keep a pod excluded that the next run cannot learn about.
+    pub(crate) fn save(&self, collected: &mut Collected) {
+        let mut known = self.known.lock();
+        if std::mem::take(&mut known.is_unsaved) {
+            let all = known.pods.iter().map(|(directory, entry)| (directory, entry.pod.exclusions()));
+            let excluded = BTreeMap::from_iter(all.filter(|(_, exclusions)| !exclusions.is_empty()));
+            collected.put_position(EXCLUSIONS_KEY.to_owned(), &excluded);
+        }
     }
 
     /// Returns the reason why the watch does not work.
@@ -74,62 +123,80 @@ impl Watch {
     fn run(self) {
         let mut pause = PAUSE_MIN;
         while let Some(known) = self.known.upgrade() {
-            match self.request(&known) {
+            match self.follow(&known) {
                 Ok(()) => pause = PAUSE_MIN,
                 Err(error) => {
-                    known.lock().problem = Some(format!("logs lack the labels of their pods: {error}"));
+                    known.lock().problem = Some(format!("cannot learn about new pods: {error}"));
                     pause = (2 * pause).min(PAUSE_MAX);
                 }
             }
-            std::thread::sleep(pause);
+            thread::sleep(pause);
         }
     }
 
     /// Follows one request to its end. With version 0, the server first reports all existing pods from its cache.
-    fn request(&self, known: &Mutex<Known>) -> Result<(), ApiError> {
-        let query = [("resourceVersion", "0"), ("fieldSelector", &format!("spec.nodeName={}", self.node))];
-        let changes = self.api.watch("/api/v1/pods", &query, Detail::Metadata, REQUEST_DURATION)?;
-        known.lock().begin_request();
+    fn follow(&self, known: &Mutex<Known>) -> Result<(), ApiError> {
+        let query = [("resourceVersion", "0"), ("fieldSelector", &self.selector)];
+        let changes = self.api.watch(PATH, &query, Detail::Metadata, REQUEST_DURATION)?;
+        known.lock().problem = None;
         for change in changes {
-            let event = change?;
-            let pod = &event["object"]["metadata"];
-            let text = |name: &str| pod[name].as_str().unwrap_or_default().to_owned();
-            let mut known = known.lock();
-            known.current.insert((text("namespace"), text("name")), self.stream_labels(&pod["labels"]));
-            if known.current.len() >= PODS_MAX {
-                break;
-            }
+            self.add(known, &change?["object"]["metadata"]);
         }
+        known.lock().forget(|entry| entry.seen.elapsed() >= FORGET_AFTER);
         Ok(())
     }
 
-    fn stream_labels(&self, pod: &Value) -> Labels {
-        let app = APP_LABELS.iter().find_map(|name| pod[name].as_str());
-        let mut labels = labels_of([("app", app.unwrap_or_default())]);
-        for name in &self.wanted {
-            labels.extend(pod[name].as_str().map(|value| (label_name(name), value.to_owned())));
+    /// Asks for the present pods with short watches, which need no further right. The long one can lag or be dead.
+    fn check(self, wanted: Receiver<Timestamp>) {
+        for at in wanted {
+            let Some(known) = self.known.upgrade() else { return };
+            let changes = self.api.watch(PATH, &[("fieldSelector", &self.selector)], Detail::Metadata, CHECK_DURATION);
+            let add = |change: Result<Value, _>| change.map(|change| self.add(&known, &change["object"]["metadata"]));
+            match changes.and_then(|mut changes| changes.try_for_each(add)) {
+                Ok(()) => known.lock().checked_at = Some(at),
+                Err(_) => thread::sleep(PAUSE_MIN),
+            }
         }
-        labels
+    }
+
+    fn add(&self, known: &Mutex<Known>, metadata: &Value) {
+        let key = directory(text(&metadata["namespace"]), text(&metadata["name"]), kubelet_uid(metadata));
+        let (pod, mut known) = (Arc::new(Pod::new(&self.settings, metadata)), known.lock());
+        let before = known.pods.insert(key, Entry { pod: pod.clone(), is_reported: true, seen: Instant::now() });
+        known.is_unsaved |= before.map(|entry| entry.pod.exclusions()).unwrap_or_default() != pod.exclusions();
+        if known.pods.len() > PODS_MAX {
+            let oldest = known.pods.values().map(|entry| entry.seen).min();
+            known.forget(|entry| Some(entry.seen) == oldest);
+        }
     }
 }
 
 impl Known {
-    fn begin_request(&mut self) {
-        *self = Self { previous: std::mem::take(&mut self.current), ..Self::default() };
+    fn forget(&mut self, is_old: impl Fn(&Entry) -> bool) {
+        for (_, entry) in self.pods.extract_if(.., |_, entry| is_old(entry)) {
+            self.is_unsaved |= !entry.pod.exclusions().is_empty();
+        }
     }
 }
 
-/// Returns the name that a label of a pod has in its streams.
-fn label_name(name: &str) -> String {
-    name.replace(|c: char| !c.is_ascii_alphanumeric(), "_")
+fn directory(namespace: &str, pod: &str, uid: &str) -> String {
+    format!("{namespace}_{pod}_{uid}")
 }
 
-/// The labels of a pod that can name its application, in order of preference.
-const APP_LABELS: [&str; 3] = ["app.kubernetes.io/name", "app", "k8s-app"];
+const PATH: &str = "/api/v1/pods";
+/// The key of the stored exclusions among the positions.
+const EXCLUSIONS_KEY: &str = "collect/excluded-pods";
 /// The time after which the server ends a watch. It also limits how long a dead connection goes unnoticed.
 const REQUEST_DURATION: Duration = Duration::from_secs(300);
+/// How long a log waits for the watch before a check begins, and the duration of the check.
+const CHECK_AFTER: Duration = Duration::from_secs(2);
+const CHECK_DURATION: Duration = Duration::from_secs(2);
+/// How long a log waits for its pod while no check succeeds. After that, it is read with a mark.
+const OUTAGE_WAIT: Duration = Duration::from_secs(30);
 /// Bounds of the pause between two requests, which doubles after each failure.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Maximum pods of one request, including deleted ones. At the limit, a new request begins.
+const PAUSE_MAX: Duration = Duration::from_secs(4);
+/// How long a deleted pod stays known, because its logs may still be unread. No pod is forgotten during an outage.
+const FORGET_AFTER: Duration = Duration::from_hours(1);
+/// Maximum known pods, including deleted ones. At the limit, the one with the oldest report is forgotten.
 const PODS_MAX: usize = 10_000;

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::pods::ANNOTATION_PREFIX;
+
 /// The state of collection on a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -16,7 +18,7 @@ pub struct Status {
     pub rejected: u64,
     /// The reason for the last of the `rejected` records.
     pub last_rejection: Option<String>,
-    /// The reason why no records can be stored now.
+    /// The reason why the records of all tenants, or of one, cannot be stored now.
     pub blocked: Option<String>,
 }
 
@@ -61,7 +63,7 @@ pub struct SourceStatus {
 pub struct Warning {
     /// The reason. It quotes no record, so a source has only a few.
     pub cause: String,
-    /// The key of a job that removes the cause.
+    /// The key of a job, or the annotation of a pod, that removes the cause.
     pub setting: String,
     /// Number of lines.
     pub lines: u64,
@@ -85,6 +87,7 @@ impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { cause, setting, lines, file } = self;
         let noun = if *lines == 1 { "line" } else { "lines" };
-        write!(f, "{cause} ({lines} {noun}, last in {file}); set `{setting}` in a job of collect.jobs")
+        let place = if setting.starts_with(ANNOTATION_PREFIX) { "that pod" } else { "a job of collect.jobs" };
+        write!(f, "{cause} ({lines} {noun}, last in {file}); set `{setting}` in {place}")
     }
 }

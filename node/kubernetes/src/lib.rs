@@ -47,7 +47,7 @@ pub enum ApiError {
         why: String,
     },
     /// The server has answered with 401.
-    #[error("the API server does not accept the token of the service account")]
+    #[error("the API server does not accept the token of the service account (401)")]
     Unauthorized,
     /// The server has answered with 403.
     #[error("the service account lacks a right (RBAC): {0}")]

@@ -129,7 +129,9 @@ pub(super) async fn overview(app: &App) -> Option<Overview> {
 /// and paths.
 fn collection(app: &App, grant: &Grant) -> Option<logmesh_collect::Status> {
     let mut status = app.metrics.collection.status()?;
-    let is_reader = grant.covers(&app.config.collect.tenant) && grant.selector.is_none();
+    let settings = &app.config.collect;
+    let is_covered = if settings.namespace_tenants { grant.covers_all() } else { grant.covers(&settings.tenant) };
+    let is_reader = is_covered && grant.selector.is_none();
     if !is_reader {
         let warnings = status.sources.iter_mut().flat_map(|source| &mut source.warnings);
         warnings.for_each(|warning| (warning.file, warning.lines) = ("a file".to_owned(), 0));

@@ -50,5 +50,6 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
         jobs.spawn("contacts", app.clone(), |app| contacts::keep(app).boxed());
         jobs.spawn("facts", app.clone(), |app| facts::announce(app).boxed());
         events::start(app);
+        super::cluster_events::start(app);
     }
 }

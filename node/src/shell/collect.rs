@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
 use crate::app::App;
+use crate::forwarding::Closed;
 use crate::intake::{Delivery, IntakeError, Stored};
 
 /// The handle to the job.
@@ -39,6 +40,14 @@ struct Driver {
     /// Cancelled when the run of the job has ended.
     ended: CancellationToken,
     collector: Collector,
+    held: Vec<Held>,
+}
+
+/// The refused records of one tenant. They wait in memory, so that those of other tenants can pass.
+struct Held {
+    part: Arc<Collected>,
+    reason: String,
+    until: Instant,
 }
 
 impl Collection {
@@ -101,7 +110,7 @@ impl Driver {
         let host =
             Host { name: own.name.clone(), data, kubernetes: app.config.kubernetes_api(), compile: stages::compile };
         let collector = Collector::new(&app.config.collect, &host, &positions).map_err(|error| error.to_string())?;
-        Ok(Self { app, runtime: Handle::current(), tasks, ended, collector })
+        Ok(Self { app, runtime: Handle::current(), tasks, ended, collector, held: Vec::new() })
     }
 
     fn run(mut self, handle: &Collection) {
@@ -110,14 +119,19 @@ impl Driver {
             if is_ending && handle.last.is_cancelled() {
                 self.collector.handle_ending();
             }
-            let collected = Arc::new(self.collector.poll(Clock::timestamp()));
-            if !collected.positions.is_empty() && !self.store(&collected) {
+            let due = Vec::from_iter(self.held.extract_if(.., |held| held.until <= Instant::now()));
+            if !self.store_all(due.into_iter().map(|held| held.part)) {
+                return;
+            }
+            let collected = self.collector.poll(Clock::timestamp());
+            let has_more = collected.has_more;
+            if !self.store_all(collected.into_parts().map(Arc::new)) {
                 return;
             }
             self.collector.handle_stored();
             self.report(None);
-            if !collected.has_more {
-                if is_ending {
+            if !has_more {
+                if is_ending && self.held.is_empty() {
                     return handle.done.cancel();
                 }
                 thread::sleep(POLL_INTERVAL);
@@ -129,12 +143,25 @@ impl Driver {
         *self.app.state.borrow() != NodeState::Stopping && !self.ended.is_cancelled()
     }
 
-    /// Returns true when the records are stored, or false when the node stops.
+    fn store_all(&mut self, mut parts: impl Iterator<Item = Arc<Collected>>) -> bool {
+        let is_running = parts.all(|part| part.positions.is_empty() || self.store(&part));
+        self.collector.set_held(self.held.iter().map(|held| held.part.namespace.clone()).collect());
+        is_running
+    }
+
+    /// Returns whether an error concerns only one of several tenants, and there is memory to hold its records.
+    fn may_hold(&self, error: &IntakeError) -> bool {
+        let is_of_tenant = matches!(error, IntakeError::Limit(_) | IntakeError::Forwarder(Closed::Tenant { .. }));
+        let bytes: usize = self.held.iter().map(|held| held.part.bytes()).sum();
+        is_of_tenant && self.app.config.collect.namespace_tenants && bytes < HELD_BYTES_MAX
+    }
+
+    /// Returns true when the records are stored or held, or false when the node stops.
     fn store(&mut self, collected: &Arc<Collected>) -> bool {
         while self.is_running() {
             let error = match self.attempt(collected) {
                 Ok(stored) => {
-                    self.count(collected, &stored.accepted.rejected);
+                    count_rejected(&self.app, collected, &stored.accepted.rejected);
                     return true;
                 }
                 Err(error) => error,
@@ -148,6 +175,11 @@ impl Driver {
                 return true;
             }
             self.collector.handle_blocked(Clock::timestamp());
+            if self.may_hold(&error) {
+                let reason = format!("in the tenant {}: {error}", tenant_of(&self.app, collected));
+                self.held.push(Held { part: collected.clone(), reason, until: Instant::now() + pause });
+                return true;
+            }
             self.report(Some(error.to_string()));
             thread::sleep(pause);
         }
@@ -169,23 +201,10 @@ impl Driver {
         }
     }
 
-    fn count(&self, collected: &Collected, rejected: &Rejected) {
-        let too_old =
-            rejected.untimely.latest_old.map_or(0, |latest| collected.count_until(latest)).min(rejected.count);
-        self.app.metrics.collection.update(|status| {
-            status.too_old += too_old;
-            if rejected.count > too_old {
-                status.rejected += rejected.count - too_old;
-                if status.last_rejection.replace(rejected.first.join("; ")).is_none() {
-                    warn!(%rejected, "collected records rejected; `logmesh status` counts further ones");
-                }
-            }
-        });
-    }
-
     /// Publishes the state, and logs new sources, problems and warnings.
     fn report(&self, blocked: Option<String>) {
         self.app.metrics.collection.set_active(Some(Instant::now()));
+        let blocked = blocked.or_else(|| self.held.first().map(|held| held.reason.clone()));
         let sources = self.collector.status(Clock::timestamp());
         let before = self.app.metrics.collection.status().unwrap_or_default();
         for source in &sources {
@@ -205,9 +224,28 @@ impl Driver {
     }
 }
 
+/// Counts the rejected records of a part.
+pub(super) fn count_rejected(app: &App, collected: &Collected, rejected: &Rejected) {
+    let too_old = rejected.untimely.latest_old.map_or(0, |latest| collected.count_until(latest)).min(rejected.count);
+    app.metrics.collection.update(|status| {
+        status.too_old += too_old;
+        if rejected.count > too_old {
+            status.rejected += rejected.count - too_old;
+            if status.last_rejection.replace(rejected.first.join("; ")).is_none() {
+                warn!(%rejected, "collected records rejected; `logmesh status` counts further ones");
+            }
+        }
+    });
+}
+
+/// Returns the tenant of a part.
+pub(super) fn tenant_of(app: &App, part: &Collected) -> String {
+    if part.namespace.is_empty() { &app.config.collect.tenant } else { &part.namespace }.clone()
+}
+
 async fn deliver(app: &App, collected: Arc<Collected>) -> Result<Stored, IntakeError> {
     // Waiting for copies would only slow down the reader, because the position advances with the local write.
-    let delivery = Delivery::new("collect", app.config.collect.tenant.clone());
+    let delivery = Delivery::new("collect", tenant_of(app, &collected));
     let mut admitted = app.intake.admit(Delivery { copies: 1, is_relayed: true, ..delivery })?;
     admitted.positions = collected.positions.clone().into();
     admitted.share.grow(2 * collected.bytes()).await?;
@@ -216,5 +254,7 @@ async fn deliver(app: &App, collected: Arc<Collected>) -> Result<Stored, IntakeE
 
 /// Maximum time by which the last lines delay the stop of the node.
 const FINISH_MAX: Duration = Duration::from_secs(5);
+/// Maximum size of the held records. Beyond it, all tenants wait for the next one that is refused.
+const HELD_BYTES_MAX: usize = 64 << 20;
 /// Maximum time between two attempts to store the same records, and between two looks for new files meanwhile.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);

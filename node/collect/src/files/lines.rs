@@ -11,7 +11,7 @@ use super::position::DATED_TAIL_BYTES_MAX;
 use super::rewriting::{start_of, time_of, without_closing};
 use crate::containers::{self, Fragment};
 use crate::job::Job;
-use crate::multiline::{Joinable, Joiner};
+use crate::multiline::{Joinable, Joiner, Multiline};
 use crate::settings::Format;
 use crate::times::between;
 
@@ -40,6 +40,7 @@ struct Stream {
     partial: Option<Text>,
     /// The lines of a record so far.
     record: Joiner<Text>,
+    multiline: Option<Multiline>,
 }
 
 /// A line or several joined lines.
@@ -70,8 +71,16 @@ impl Lines {
             recalled: Some(0),
             closing_bytes: 0,
             finished: Vec::new(),
-            streams: offsets.map(|stored| Stream { stored, ..Stream::default() }),
+            streams: offsets.map(|stored| Stream { stored, multiline: job.multiline.clone(), ..Stream::default() }),
             is_within_line: false,
+        }
+    }
+
+    /// Changes the rule that joins lines. Finishes the records of another one.
+    pub(super) fn set_multiline(&mut self, multiline: Option<&Multiline>) {
+        for stream in self.streams.iter_mut().filter(|stream| stream.multiline.as_ref() != multiline) {
+            stream.finish(&mut self.finished);
+            stream.multiline = multiline.cloned();
         }
     }
 
@@ -158,7 +167,7 @@ impl Lines {
                 stream.join(job, line, &mut self.finished);
             }
             if stream.record.parts().next_back().is_some_and(|last| is_due(last, job.multiline_timeout)) {
-                stream.finish(job, &mut self.finished);
+                stream.finish(&mut self.finished);
             }
         }
     }
@@ -167,6 +176,7 @@ impl Lines {
     pub(super) fn take_over(&mut self, previous: &mut Self) {
         for (stream, previous) in self.streams.iter_mut().zip(&mut previous.streams) {
             (stream.partial, stream.record) = (previous.partial.take(), std::mem::take(&mut previous.record));
+            stream.multiline.clone_from(&previous.multiline);
             stream.partial.iter_mut().chain(stream.record.parts_mut()).for_each(|text| text.offset = None);
         }
     }
@@ -175,7 +185,7 @@ impl Lines {
     pub(super) fn finish_inherited(&mut self, job: &Job) {
         for stream in &mut self.streams {
             if stream.record.parts().any(|text| text.offset.is_none()) {
-                stream.finish(job, &mut self.finished);
+                stream.finish(&mut self.finished);
             }
             self.finished.extend(stream.partial.take_if(|text| text.offset.is_none()).map(|text| text.decoded(job)));
         }
@@ -261,14 +271,14 @@ impl Stream {
     /// Adds a line, and appends the records that it finishes to `finished`.
     fn join(&mut self, job: &Job, line: Text, finished: &mut Vec<Text>) {
         let line = line.decoded(job);
-        match &job.multiline {
+        match &self.multiline {
             Some(multiline) => self.record.add(multiline, line, finished),
             None => finished.push(line),
         }
     }
 
-    fn finish(&mut self, job: &Job, finished: &mut Vec<Text>) {
-        job.multiline.iter().for_each(|multiline| self.record.finish(multiline, finished));
+    fn finish(&mut self, finished: &mut Vec<Text>) {
+        self.multiline.iter().for_each(|multiline| self.record.finish(multiline, finished));
     }
 }
 

@@ -18,9 +18,9 @@ use super::position::{HEAD_BYTES, Likeness, Position, Stamp};
 use super::rewriting::{Earlier, Sequel, Successor, is_rerun};
 use crate::access::Access;
 use crate::collected::{Collected, Labels, OWN_NAME, OwnLimit, Record, labels_of};
-use crate::containers::{STREAMS, docker_labels, docker_mark, pod_labels};
+use crate::containers::{PodLog, STREAMS, docker_labels, docker_mark};
 use crate::job::Job;
-use crate::pods::Pods;
+use crate::pods::{Container, Pods};
 use crate::settings::Format;
 use crate::status::SourceStatus;
 use crate::times::between;
@@ -38,6 +38,8 @@ pub(super) struct Reader {
     labels: Option<[Arc<Labels>; 2]>,
     /// Whether a container's labels are still missing.
     lacks_labels: bool,
+    /// Set for the log of a pod, together with the labels.
+    container: Option<Arc<Container>>,
     /// Whether this is the log of a Logmesh node.
     pub(super) is_own: bool,
     pub(super) state: State,
@@ -83,6 +85,7 @@ impl Reader {
             is_rewound: false,
             labels: None,
             lacks_labels: true,
+            container: None,
             is_own: false,
             state: State::Behind,
             is_deleted: false,
@@ -157,6 +160,7 @@ impl Reader {
     pub(super) fn take_over(&mut self, previous: &mut Self, position: &mut Position) {
         (self.labels, self.lacks_labels, self.is_own) =
             (previous.labels.clone(), previous.lacks_labels, previous.is_own);
+        self.container.clone_from(&previous.container);
         self.lines.take_over(&mut previous.lines);
         position.offsets = previous.lines.offsets();
     }
@@ -203,6 +207,8 @@ impl Reader {
             if !self.find_labels(context, &position.log) {
                 return Ok(());
             }
+            let annotated = self.container.as_ref().and_then(|container| container.multiline.as_ref());
+            self.lines.set_multiline(annotated.unwrap_or(&context.job.multiline).as_ref());
             outcome = self.read_lines(context, position, is_final, is_over);
         }
         self.lines.finish_inherited(context.job);
@@ -288,6 +294,10 @@ impl Reader {
         let (timestamps, latest) = (job.timestamps(modified), context.now.saturating_add(FUTURE_MAX));
         let undated = if timestamps.is_none() && !position.is_rotated { context.now } else { modified };
         let appended = position.written_after.min(context.now).saturating_sub(WRITE_DELAY_MAX);
+        let is_excluded = self.container.as_ref().is_some_and(|container| container.is_excluded);
+        for (annotation, cause) in self.container.iter().flat_map(|container| &container.faults) {
+            context.status.warn((*cause).to_owned(), annotation, &position.log, self.lines.finished.len() as u64);
+        }
         for text in std::mem::take(&mut self.lines.finished) {
             let (line, fields) = (&text.text, job.extract.fields(&text.text));
             let earliest = if text.offset >= Some(position.history_bytes) { appended } else { Timestamp::MIN };
@@ -303,7 +313,7 @@ impl Reader {
             if text.is_misencoded {
                 context.status.warn(describe_misencoded(job.encoding), "encoding", &position.log, 1);
             }
-            let is_dropped = !job.drop.is_empty() && job.drop.is_match(line);
+            let is_dropped = is_excluded || (!job.drop.is_empty() && job.drop.is_match(line));
             let (labels, bytes) = (labels[text.stream].clone(), line.len());
             let is_unlabelled = self.lacks_labels && labels.contains_key(UNKNOWN_LABELS);
             let mut record = Record { labels, time: undated, metadata, line: text.text, is_cut: text.is_cut };
@@ -321,30 +331,33 @@ impl Reader {
         }
     }
 
-    /// Determines the labels. Returns false while the file waits for those of its container.
+    /// Determines the labels, and follows the changes of a pod. Returns false while the file waits for those of its container.
     fn find_labels(&mut self, context: &Context<'_>, log: &str) -> bool {
-        if !self.lacks_labels {
+        let job = context.job;
+        let path = (job.format == Format::Cri).then(|| PodLog::parse(log)).flatten();
+        let found = context.pods.zip(path.as_ref()).map(|(pods, path)| pods.find(path, self.opened_at, context.now));
+        let pod = found.as_ref().filter(|found| found.is_known).map(|found| &found.pod);
+        if !self.lacks_labels && (pod.is_none() || pod == self.container.as_ref().map(|container| &container.pod)) {
             return true;
         }
-        let job = context.job;
         let mut labels = labels_of([("job", &job.name), ("filename", log)]);
         let further = match job.format {
             Format::Plain => Some(Labels::new()),
             Format::Docker => docker_labels(context.access, Path::new(log)),
             Format::Cri => {
-                labels.extend(pod_labels(Path::new(log)).unwrap_or_default());
-                context.pods.map_or(Some(Labels::new()), |pods| pods.labels(&labels))
+                labels.extend(path.iter().flat_map(PodLog::labels));
+                (found.is_none() || pod.is_some()).then(Labels::new)
             }
         };
         self.lacks_labels = further.is_none();
-        let may_wait = between(self.opened_at, context.now) < LABELS_WAIT && !context.is_ending;
+        let is_awaited = found.as_ref().is_some_and(|found| found.is_awaited);
+        let may_wait = (is_awaited || between(self.opened_at, context.now) < LABELS_WAIT) && !context.is_ending;
         if self.lacks_labels && self.labels.is_none() && may_wait {
             return false;
         }
-        let further = further.or_else(|| match job.format {
-            Format::Plain | Format::Docker => docker_mark(log),
-            Format::Cri => context.pods?.mark(&labels),
-        });
+        self.container = found.zip(path).map(|(found, path)| Arc::new(found.pod.container(path.container)));
+        let further = self.container.as_ref().map(|container| container.labels.clone()).or(further);
+        let further = further.or_else(|| docker_mark(log));
         // A pod must not override its namespace, because tokens can be limited to one.
         let labels: Labels = further.into_iter().flatten().chain(labels).chain(job.labels.clone()).collect();
         let image = labels.get("image").and_then(|image| image.rsplit('/').next()?.split([':', '@']).next());

@@ -19,6 +19,8 @@ pub struct Collection(Arc<Mutex<State>>);
 struct State {
     /// `None` if the node does not collect.
     status: Option<Status>,
+    /// The source with the events of the cluster, which needs no collector.
+    events: Option<SourceStatus>,
     /// The last time at which the collector was active. `None` unless it runs.
     active_at: Option<Instant>,
 }
@@ -30,8 +32,22 @@ impl Collection {
         collection
     }
 
-    /// Returns the latest state. A collector that hangs cannot report, so this adds its silence as a problem and as lag.
+    /// Returns the latest state.
     pub fn status(&self) -> Option<Status> {
+        let mut status = self.status_of_collector();
+        if let Some(events) = self.0.lock().events.clone() {
+            status.get_or_insert_default().sources.push(events);
+        }
+        status
+    }
+
+    /// Sets the state of the events of the cluster.
+    pub fn set_events(&self, events: SourceStatus) {
+        self.0.lock().events = Some(events);
+    }
+
+    /// A collector that hangs cannot report, so this adds its silence as a problem and as lag.
+    fn status_of_collector(&self) -> Option<Status> {
         let state = self.0.lock();
         let Some(silence) = state.active_at.map(|at| at.elapsed()).filter(|silence| *silence >= SILENCE_MAX) else {
             return state.status.clone();
@@ -75,7 +91,7 @@ impl Collector for Collection {
             encoder.encode_descriptor(name, help, None, Counter)?.encode_counter::<NoLabelSet, _, u64>(&value, None)?;
         }
         let mut blocked =
-            encoder.encode_descriptor("blocked", "1 if no collected records can be stored", None, Gauge)?;
+            encoder.encode_descriptor("blocked", "1 if collected records wait to be stored", None, Gauge)?;
         blocked.encode_gauge(&u64::from(status.blocked.is_some()))
     }
 }
