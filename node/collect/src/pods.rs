@@ -134,10 +134,16 @@ impl Watch {
         }
     }
 
-    /// Follows one request to its end. With version 0, the server first reports all existing pods from its cache.
-    fn follow(&self, known: &Mutex<Known>) -> Result<(), ApiError> {
+    /// With version 0, the server first reports all existing pods from its cache. A watch without a version can time out
+    /// if etcd is old.
+    fn request(&self, duration: Duration) -> Result<logmesh_kubernetes::Watch, ApiError> {
         let query = [("resourceVersion", "0"), ("fieldSelector", &self.selector)];
-        let changes = self.api.watch(PATH, &query, Detail::Metadata, REQUEST_DURATION)?;
+        self.api.watch("/api/v1/pods", &query, Detail::Metadata, duration)
+    }
+
+    /// Follows one request to its end.
+    fn follow(&self, known: &Mutex<Known>) -> Result<(), ApiError> {
+        let changes = self.request(REQUEST_DURATION)?;
         known.lock().problem = None;
         for change in changes {
             self.add(known, &change?["object"]["metadata"]);
@@ -146,13 +152,12 @@ impl Watch {
         Ok(())
     }
 
-    /// Asks for the present pods with short watches, which need no further right. The long one can lag or be dead.
+    /// Asks for the present pods with short watches, which need no further right. The long one can be dead unnoticed.
     fn check(self, wanted: Receiver<Timestamp>) {
         for at in wanted {
             let Some(known) = self.known.upgrade() else { return };
-            let changes = self.api.watch(PATH, &[("fieldSelector", &self.selector)], Detail::Metadata, CHECK_DURATION);
             let add = |change: Result<Value, _>| change.map(|change| self.add(&known, &change["object"]["metadata"]));
-            match changes.and_then(|mut changes| changes.try_for_each(add)) {
+            match self.request(CHECK_DURATION).and_then(|mut changes| changes.try_for_each(add)) {
                 Ok(()) => known.lock().checked_at = Some(at),
                 Err(_) => thread::sleep(PAUSE_MIN),
             }
@@ -183,7 +188,6 @@ fn directory(namespace: &str, pod: &str, uid: &str) -> String {
     format!("{namespace}_{pod}_{uid}")
 }
 
-const PATH: &str = "/api/v1/pods";
 /// The key of the stored exclusions among the positions.
 const EXCLUSIONS_KEY: &str = "collect/excluded-pods";
 /// The time after which the server ends a watch. It also limits how long a dead connection goes unnoticed.
