@@ -1,6 +1,6 @@
 //! `logmesh run --collect` with real writers. The tests print their tables with `--nocapture`.
 
-mod host;
+pub(crate) mod host;
 mod journal;
 mod kubernetes;
 mod leaving;

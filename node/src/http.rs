@@ -33,6 +33,7 @@ mod rules;
 mod settings;
 mod silences;
 mod sorted_json;
+mod standby;
 mod status;
 mod tail;
 mod tokens;
@@ -41,3 +42,4 @@ mod views;
 
 pub(crate) use connections::{Listener, PROTOCOLS, Server};
 pub(crate) use routes::router;
+pub(crate) use standby::standby_router;

@@ -39,6 +39,7 @@ mod replication;
 mod retention;
 mod sender;
 mod server;
+mod standby;
 mod start;
 mod tasks;
 #[cfg(test)]
@@ -72,7 +73,12 @@ pub enum Ended {
 /// Runs a node until it is told to stop, or until a failure ends it. A node that has left the mesh starts only with
 /// `rejoin`.
 pub async fn run(config: Config, rejoin: bool) -> Result<Ended, RunError> {
-    supervise(start::start(config, rejoin).await?, wait_for_signal()).await
+    // One future serves both phases, so that no signal is lost between them.
+    let mut stop = std::pin::pin!(wait_for_signal());
+    match start::start(config, rejoin, &mut stop).await? {
+        Some(node) => supervise(node, stop).await,
+        None => Ok(Ended::Stopped),
+    }
 }
 
 /// Waits for `stop` and then stops the node. A node that ends for another reason skips the handover and does not close

@@ -166,7 +166,7 @@ fn a_tenant_at_its_limit_delays_only_its_namespace_and_loses_nothing_in_a_kill()
     limit(&node, "none");
     wait(&node, "shop", "card", 8);
     wait_count(&node, r#"{job="varlogs"}"#, 8);
-    let found = find_all(&node.client(), r#"{host="a"}"#);
+    let found = find_all(&node.client(), r#"{host="a"} | collect_gap="""#);
     assert!(found.lines.len() == 8 && found.lines.values().all(|count| *count == 1), "{found:?}");
     eventually(SHORT_TIMEOUT, "nothing waits", || problems(&node).is_empty().then_some(()));
 }

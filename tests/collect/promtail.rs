@@ -47,7 +47,8 @@ fn collect(config: &str, files: &[(impl AsRef<str>, impl AsRef<str>)]) -> Outcom
     };
     let compile = logmesh::stages::compile;
     let facts = logmesh_collect::Host { name: "a".to_owned(), data: Vec::new(), kubernetes: None, compile };
-    let mut collector = Collector::new(&settings, &facts, &BTreeMap::new()).expect("the settings are valid");
+    let sources = logmesh_collect::Sources::new(&settings, &facts).expect("the settings are valid");
+    let mut collector = Collector::new(sources, &BTreeMap::new()).expect("the settings are valid");
     let (mut now, mut records) = (Timestamp::from_nanos(jiff::Timestamp::now().as_nanosecond() as i64), Vec::new());
     let limits = Limits { past_max: Duration::from_hours(24 * 365 * 40), ..Limits::default() };
     for _ in 0..4 {

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, Node, NodePlan, Record, count, eventually, find_all, free_address};
 
 /// Starts members that need tokens, and that tell forwarders their addresses.
-pub(super) fn members(count: usize) -> Mesh {
+pub(crate) fn members(count: usize) -> Mesh {
     Mesh::start_changed(count, &[], |_, plan| *plan = accepting(plan.clone()))
 }
 
@@ -29,14 +29,14 @@ pub(crate) fn url_of(plan: &NodePlan) -> String {
 }
 
 /// Creates an enrolment key on the first member. `terms` are its `KeyTerms`.
-pub(super) fn create_key(mesh: &Mesh, terms: &Value) -> String {
+pub(crate) fn create_key(mesh: &Mesh, terms: &Value) -> String {
     let reply = mesh.client(0).post("/logmesh/v1/enrolment", &[], terms.to_string().as_bytes()).expect("it answers");
     assert_eq!(reply.status, 200, "{}", reply.text());
     reply.json()["key"].as_str().expect("the answer has the key").to_owned()
 }
 
 /// Returns the plan of a forwarder that enrols at the first member. Writes `key` into the file `NAME.key`.
-pub(super) fn forwarder_plan(mesh: &Mesh, name: &str, key: &str) -> NodePlan {
+pub(crate) fn forwarder_plan(mesh: &Mesh, name: &str, key: &str) -> NodePlan {
     let file = mesh.directory().join(format!("{name}.key"));
     fs::write(&file, key).expect("the key can be written");
     let plan = NodePlan::new(mesh.directory(), name).set("LOGMESH_FORWARD_TO", &url_of(&mesh.nodes[0].plan));

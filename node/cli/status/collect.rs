@@ -58,7 +58,7 @@ fn row(source: &SourceStatus) -> Vec<String> {
 fn gaps(source: &SourceStatus) -> String {
     let gaps = human_count(source.gaps);
     match (source.files, source.lost_entries) {
-        (Some(_), _) => format!("{gaps} replaced during a downtime and not found"),
+        (Some(_), _) => format!(r#"{gaps} vanished during a downtime, so lines may be lost; query | collect_gap!="""#),
         (None, 0) => format!("gaps: {gaps}, where journald deleted entries that may have been unread"),
         (None, entries) => format!("gaps: {gaps}, where journald deleted {} unread entries", human_count(entries)),
     }

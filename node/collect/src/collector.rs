@@ -5,35 +5,34 @@ use std::time::Duration;
 
 use logmesh_base::time::Timestamp;
 
-use crate::access::Access;
 use crate::collected::Collected;
+use crate::ended;
 use crate::files::Files;
-use crate::host::{self, Host};
+use crate::host;
 use crate::journal::{self, Journal};
-use crate::pods::Pods;
-use crate::settings::{Settings, SettingsError, SourceKind};
+use crate::settings::{SettingsError, SourceKind};
+use crate::sources::Sources;
 use crate::status::SourceStatus;
 
 /// Reads all sources of a host.
 pub struct Collector {
     files: Files,
     journal: Option<Journal>,
+    /// The API server, and the name of this host there.
+    kubernetes: Option<(logmesh_kubernetes::Api, String)>,
 }
 
 impl Collector {
     /// Returns a collector that continues at the stored `positions`.
-    pub fn new(settings: &Settings, host: &Host, positions: &BTreeMap<String, Vec<u8>>) -> Result<Self, SettingsError> {
-        let mut settings = settings.clone();
-        settings.labels.entry("host".to_owned()).or_insert_with(|| host.name.clone());
-        let wants_journal = settings.sources.contains(&SourceKind::Journal);
-        let has_journal = wants_journal && host::has_journal(&settings.root);
-        let jobs = host::jobs(&settings, has_journal && host::has_journalctl(), host.compile)?;
-        let api = host.kubernetes.as_ref().filter(|_| settings.sources.contains(&SourceKind::Kubernetes));
-        let pods = api.map(|api| Pods::watch(&settings, api, &host.name));
+    pub fn new(sources: Sources, positions: &BTreeMap<String, Vec<u8>>) -> Result<Self, SettingsError> {
+        let Sources { settings, host, .. } = &sources;
         // A directory that cannot be listed may contain a journal, which the status must mention.
-        let may_have_journal = has_journal || (wants_journal && journal::denied(&settings.root).is_some());
-        let journal = may_have_journal.then(|| Journal::new(&settings, host.compile, positions)).transpose()?;
-        Ok(Self { files: Files::new(&settings, Access::new(&host.data), jobs, pods, positions), journal })
+        let may_have_journal = settings.sources.contains(&SourceKind::Journal)
+            && (host::has_journal(&settings.root) || journal::denied(&settings.root).is_some());
+        let journal = may_have_journal.then(|| Journal::new(settings, host.compile, positions)).transpose()?;
+        let node = if settings.kubernetes_node.is_empty() { &host.name } else { &settings.kubernetes_node };
+        let kubernetes = host.kubernetes.clone().map(|api| (api, node.clone()));
+        Ok(Self { files: Files::new(sources, positions), journal, kubernetes })
     }
 
     /// Returns new records and the positions after them. The result of the previous call must have been stored,
@@ -69,6 +68,12 @@ impl Collector {
     /// Notes that the node has refused the result of the last poll for now. Also limits the deleted files that stay open.
     pub fn handle_blocked(&mut self, now: Timestamp) {
         self.files.handle_blocked(now);
+    }
+
+    /// Notes that the node stops. The next poll looks at all files. Waits up to a second to learn which containers have ended.
+    pub fn handle_stopping(&mut self) {
+        let ended = self.kubernetes.as_ref().map(|(api, node)| ended::of_pods(api, node));
+        self.files.handle_stopping(&ended.unwrap_or_default());
     }
 
     /// Notes that no run will follow. The next poll looks at all files, and does not wait for the ends of lines and records.

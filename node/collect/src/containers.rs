@@ -78,8 +78,7 @@ pub(crate) fn fragment_bytes(line: &[u8]) -> Cow<'_, [u8]> {
 /// Returns the labels of a Docker container. They come from the file next to its log, because access to Docker's socket
 /// would give the node the rights of root.
 pub(crate) fn docker_labels(access: &Access, log: &Path) -> Option<Labels> {
-    let file = access.open(&log.with_file_name("config.v2.json")).ok()?;
-    let config: Value = serde_json::from_reader(BufReader::new(file.take(CONFIG_BYTES_MAX))).ok()?;
+    let config = docker_config(access, log)?;
     let label = |name: &str| config["Config"]["Labels"][name].as_str().unwrap_or_default();
     Some(labels_of([
         ("container", config["Name"].as_str()?.trim_start_matches('/')),
@@ -87,6 +86,12 @@ pub(crate) fn docker_labels(access: &Access, log: &Path) -> Option<Labels> {
         ("app", label("com.docker.compose.service")),
         ("compose_project", label("com.docker.compose.project")),
     ]))
+}
+
+/// Returns the configuration and the state of a Docker container.
+pub(crate) fn docker_config(access: &Access, log: &Path) -> Option<Value> {
+    let file = access.open(&log.with_file_name("config.v2.json")).ok()?;
+    serde_json::from_reader(BufReader::new(file.take(CONFIG_BYTES_MAX))).ok()
 }
 
 /// Returns the mark of a log for which [`docker_labels`] has none. Other files can have Docker's format, too.

@@ -3,6 +3,8 @@
 mod candidate;
 mod content;
 mod dating;
+mod descriptors;
+mod gaps;
 mod lines;
 mod listing;
 mod position;
@@ -17,6 +19,8 @@ use std::time::Duration;
 use logmesh_base::time::Timestamp;
 use tracing::warn;
 
+pub(crate) use self::descriptors::Descriptors;
+use self::gaps::{Note, Pause, note_key};
 use self::listing::{Directories, Kind, describe};
 use self::position::{Position, Stamp};
 use self::reader::{Context, Reader, State};
@@ -25,7 +29,8 @@ use crate::access::Access;
 use crate::collected::{Collected, OwnLimit, POLL_BYTES};
 use crate::job::Job;
 use crate::pods::Pods;
-use crate::settings::{Format, Settings, Start};
+use crate::settings::{Format, Start};
+use crate::sources::Sources;
 use crate::status::SourceStatus;
 use crate::tenants::Tenants;
 use crate::times::between;
@@ -64,6 +69,12 @@ pub(crate) struct Files {
     turn: u64,
     /// Whether no run will follow.
     is_ending: bool,
+    /// Whether the node stops, so that each poll stores its time.
+    is_stopping: bool,
+    /// Whether the last scan has left files with unread lines closed, because too many are open.
+    is_crowded: bool,
+    descriptors: Descriptors,
+    pause: Pause,
 }
 
 /// A file with a position. It may be open, closed or gone.
@@ -78,8 +89,11 @@ struct Known {
     path: PathBuf,
     /// The reason why the end of a compressed file could not be read.
     damage: Option<String>,
-    /// Whether the file was current when the node stopped, and has not been found since.
-    is_missed: bool,
+    /// The time of the last read, if the file could get further lines when the node stopped, and has not been found since.
+    missed_since: Option<Timestamp>,
+    /// Whether the container of the file has ended. This is known only during a stop.
+    has_ended: bool,
+    note: Note,
     gone_since: Option<Timestamp>,
     behind_since: Option<Timestamp>,
     /// Bytes that the last poll has read, until they are stored.
@@ -87,13 +101,8 @@ struct Known {
 }
 
 impl Files {
-    pub(crate) fn new(
-        settings: &Settings,
-        access: Access,
-        jobs: Vec<Job>,
-        pods: Option<Pods>,
-        positions: &BTreeMap<String, Vec<u8>>,
-    ) -> Self {
+    pub(crate) fn new(sources: Sources, positions: &BTreeMap<String, Vec<u8>>) -> Self {
+        let Sources { ref settings, host, jobs, pods, descriptors } = sources;
         let restore = |(key, bytes): (&String, &Vec<u8>)| {
             let id: u64 = key.strip_prefix(FILE_PREFIX)?.parse().ok()?;
             let position = Position::decode(key, bytes)?;
@@ -101,12 +110,9 @@ impl Files {
         };
         let mut known: BTreeMap<u64, Known> = positions.iter().filter_map(restore).collect();
         pods.iter().for_each(|pods| pods.restore(positions));
-        let mut logs = BTreeSet::new();
-        for file in known.values_mut().rev().filter(|file| !file.position.is_rotated) {
-            file.is_missed = logs.insert(file.position.log.clone()) && file.position.stamp.inode != NO_INODE;
-        }
+        let pause = Pause::restore(settings, &mut known, positions);
         Self {
-            access,
+            access: Access::new(&host.data),
             statuses: jobs.iter().map(|job| SourceStatus { name: job.name.clone(), ..Default::default() }).collect(),
             new_jobs: (0..jobs.len()).filter(|at| !positions.contains_key(&job_key(&jobs[*at]))).collect(),
             jobs,
@@ -128,6 +134,10 @@ impl Files {
             checked_at: Timestamp::MIN,
             turn: 0,
             is_ending: false,
+            is_stopping: false,
+            is_crowded: false,
+            descriptors,
+            pause,
         }
     }
 
@@ -150,6 +160,7 @@ impl Files {
             self.saved_at = now;
             self.changed.extend(self.known.iter().filter(|(_, file)| file.reader.is_some()).map(|(id, _)| id));
         }
+        self.report_gaps(now, collected);
         for id in std::mem::take(&mut self.changed) {
             let file = self.known.get(&id);
             let tenant = file.map_or("", |file| file.tenant(&self.jobs, &self.tenants));
@@ -158,6 +169,7 @@ impl Files {
                 continue;
             }
             let position = file.map(|file| file.position.encode());
+            collected.positions.extend(position.is_none().then(|| (note_key(id), Vec::new())));
             collected.part(tenant).positions.push((format!("{FILE_PREFIX}{id}"), position.unwrap_or_default()));
         }
         if self.tenants.held.contains("") {
@@ -209,7 +221,7 @@ impl Files {
             status.lag_seconds = status.lag_seconds.max(between(since, now).as_secs());
         }
         statuses.into_iter().zip(&self.jobs).filter_map(|(mut status, job)| {
-            let is_used = status.files > Some(0) || status.records > 0;
+            let is_used = status.files > Some(0) || status.records > 0 || status.gaps > 0;
             let pods = self.pods.as_ref().filter(|_| is_used && job.format == Format::Cri);
             status.problem = status.problem.or_else(|| pods?.problem());
             (is_used || !job.is_built_in || status.problem.is_some()).then_some(status)
@@ -325,7 +337,7 @@ impl Files {
         let reader = file.reader.as_mut().expect("the file is open");
         match reader.resume(job, now, &mut file.position, Earlier { position: &earlier.position, is_recent }) {
             Ok(Sequel::ContinuesAt(_)) => {
-                (earlier.is_missed, earlier.position.unread_bytes) = (false, 0);
+                (earlier.missed_since, earlier.position.unread_bytes) = (None, 0);
                 if earlier.reader.is_none() {
                     // The next version of the file can get this inode, and must not continue at the older position.
                     earlier.position.stamp.inode = NO_INODE;
@@ -349,7 +361,9 @@ impl Known {
             kind: None,
             path: PathBuf::new(),
             damage: None,
-            is_missed: false,
+            missed_since: None,
+            has_ended: false,
+            note: Note::default(),
             gone_since: None,
             behind_since: None,
             storing_bytes: 0,
@@ -366,6 +380,10 @@ impl Known {
 
     fn is_held(&self, jobs: &[Job], tenants: &Tenants) -> bool {
         !tenants.held.is_empty() && tenants.held.contains(self.tenant(jobs, tenants))
+    }
+
+    fn format(&self, jobs: &[Job]) -> Format {
+        self.job.map_or(Format::Plain, |job| jobs[job].format)
     }
 
     fn has_read(&self) -> bool {
@@ -415,6 +433,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const ACTIVE_DURATION: Duration = Duration::from_secs(5);
 /// The interval of scans while no directory changes. They notice new permissions, and closed files that have grown.
 const SCAN_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a file must be gone, without a copy, before its lines count as lost.
+const LOST_AFTER: Duration = Duration::from_secs(20);
 /// Maximum time that a program takes to write its file again. A guess.
 const REWRITE_WAIT: Duration = Duration::from_secs(10);
 /// Maximum size of the deleted files that stay open while nothing can be stored. The oldest are closed and count as lost.

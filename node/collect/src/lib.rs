@@ -9,6 +9,7 @@ mod access;
 mod collected;
 mod collector;
 mod containers;
+mod ended;
 mod events;
 mod extract;
 mod files;
@@ -19,6 +20,7 @@ mod journal;
 mod multiline;
 mod pods;
 mod settings;
+mod sources;
 mod stages;
 mod status;
 mod tenants;
@@ -35,6 +37,7 @@ pub use host::Host;
 pub use job::check_label_names;
 pub use multiline::{Joinable, Joiner, Multiline};
 pub use settings::{Format, JobSettings, Settings, SettingsError, SourceKind, Start};
+pub use sources::Sources;
 pub use stages::{
     Compile, DropStage, FailureAction, JsonStage, LogfmtStage, MatchAction, MatchStage, OutputStage, Pipeline,
     RegexStage, RelabelAction, RelabelStage, ReplaceStage, Stage, Staged, TemplateStage, TimestampStage,

@@ -42,7 +42,7 @@ pub struct SourceStatus {
     pub truncations: u64,
     /// Bytes that were seen in a file and disappeared before they were read.
     pub lost_bytes: u64,
-    /// Number of files that were replaced while the node was stopped, and not found again. Their last lines may be lost.
+    /// Number of files that were deleted or replaced while the node was stopped, and not found again. Their last lines may be lost.
     /// For the journal, the number of places at which journald has deleted entries that may have been unread.
     pub gaps: u64,
     /// Number of entries in the gaps of the journal, as far as it is known.

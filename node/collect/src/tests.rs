@@ -2,6 +2,7 @@
 
 mod access;
 mod formats;
+mod pauses;
 mod rotation;
 mod times;
 mod writers;
@@ -17,7 +18,7 @@ use logmesh_base::time::Timestamp;
 use tempfile::TempDir;
 
 use crate::collected::Record;
-use crate::{Collector, Host, JobSettings, Settings, SourceStatus};
+use crate::{Collector, Host, JobSettings, Settings, SourceStatus, Sources};
 
 struct World {
     directory: TempDir,
@@ -26,6 +27,8 @@ struct World {
     now: Timestamp,
     positions: BTreeMap<String, Vec<u8>>,
     records: Vec<Record>,
+    /// The records about gaps.
+    reports: Vec<Record>,
 }
 
 impl World {
@@ -35,7 +38,15 @@ impl World {
         let paths = vec![format!("{}/*.log", directory.path().display())];
         let job = JobSettings { name: "app".into(), paths, timezone: "UTC".into(), ..JobSettings::default() };
         let settings = Settings { root: directory.path().into(), jobs: vec![job], ..Settings::default() };
-        Self { directory, settings, collector: None, now: START, positions: BTreeMap::new(), records: Vec::new() }
+        Self {
+            directory,
+            settings,
+            collector: None,
+            now: START,
+            positions: BTreeMap::new(),
+            records: Vec::new(),
+            reports: Vec::new(),
+        }
     }
 
     /// Returns an empty host with one job for `glob`.
@@ -82,10 +93,15 @@ impl World {
         self.append(&format!("{name}.gz"), encoder.finish().unwrap());
     }
 
-    fn collector(&mut self) -> &mut Collector {
+    fn sources(&self) -> Sources {
         let data = vec![self.path("var/../var/log/data")];
         let host = Host { name: "here".into(), data, kubernetes: None, compile: |_| Err("no stages".into()) };
-        self.collector.get_or_insert_with(|| Collector::new(&self.settings, &host, &self.positions).unwrap())
+        Sources::new(&self.settings, &host).unwrap()
+    }
+
+    fn collector(&mut self) -> &mut Collector {
+        let collector = self.collector.take();
+        self.collector.insert(collector.unwrap_or_else(|| Collector::new(self.sources(), &self.positions).unwrap()))
     }
 
     /// Lets time pass, polls once and stores the result.
@@ -97,7 +113,10 @@ impl World {
         assert!(is_changed || collected.records.is_empty());
         self.positions.extend(collected.positions);
         self.positions.retain(|_, value| !value.is_empty());
-        self.records.extend(collected.records);
+        for record in collected.records {
+            if record.metadata.contains_key("collect_gap") { &mut self.reports } else { &mut self.records }
+                .push(record);
+        }
         self.collector().handle_stored();
     }
 

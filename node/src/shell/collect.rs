@@ -6,9 +6,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use logmesh_collect::{Collected, Collector, Host, POLL_INTERVAL, POSITION_PREFIX};
+use logmesh_collect::{Collected, Collector, Host, POLL_INTERVAL, POSITION_PREFIX, Sources};
 use logmesh_ingest::Rejected;
 use logmesh_runtime::clock::Clock;
+use logmesh_runtime::config::Config;
 use logmesh_runtime::jobs::{Failure, Outcome};
 use logmesh_runtime::mesh::NodeState;
 use logmesh_runtime::stages;
@@ -18,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
+use super::standby::Holder;
 use crate::app::App;
 use crate::forwarding::Closed;
 use crate::intake::{Delivery, IntakeError, Stored};
@@ -25,7 +27,7 @@ use crate::intake::{Delivery, IntakeError, Stored};
 /// The handle to the job.
 #[derive(Clone, Default)]
 pub(super) struct Collection {
-    /// Tells the job to read its sources to their ends, and then to end.
+    /// Tells the job to read its sources to their ends.
     ending: CancellationToken,
     /// Tells the job to store unfinished lines too, because no later start will read them.
     last: CancellationToken,
@@ -52,11 +54,13 @@ struct Held {
 
 impl Collection {
     /// Starts the job, if collection is enabled.
-    pub(super) fn start(app: &Arc<App>) -> Self {
+    pub(super) fn start(app: &Arc<App>, holder: Option<Holder>) -> Self {
         let (settings, handle) = (&app.config.collect, Self::default());
         if settings.enabled {
-            let kept = (app.clone(), TaskTracker::new(), handle.clone());
-            app.jobs.spawn("collect", kept, |(app, tasks, handle)| run(app, tasks, handle.clone()).boxed());
+            let kept = (app.clone(), TaskTracker::new(), handle.clone(), holder);
+            app.jobs.spawn("collect", kept, |(app, tasks, handle, holder)| {
+                run(app, tasks, handle.clone(), holder.take()).boxed()
+            });
         } else if !settings.paths.is_empty() || !settings.jobs.is_empty() {
             warn!("collect.paths and collect.jobs have no effect without --collect");
         }
@@ -64,10 +68,15 @@ impl Collection {
     }
 
     /// Stores the last lines of a node that leaves the mesh, because no later start continues at its positions, and of a
-    /// forwarder, because members do not miss it afterwards. Returns false if that has failed.
+    /// forwarder, because members do not miss it afterwards. Other nodes wait only briefly. Returns false if that has failed.
     pub(super) async fn finish(&self, app: &App) -> bool {
         let stays = *app.state.borrow() == NodeState::Running && app.config.own.weight > 0;
-        if (stays && app.forwarding.is_none()) || !app.config.collect.enabled {
+        if !app.config.collect.enabled {
+            return true;
+        }
+        if stays && app.forwarding.is_none() {
+            self.ending.cancel();
+            _ = timeout(LAST_READ_MAX, self.done.cancelled()).await;
             return true;
         }
         if app.forwarding.as_ref().is_none_or(|forwarding| forwarding.is_short_lived()) {
@@ -85,7 +94,7 @@ impl Collection {
 }
 
 /// Collects until the node stops. Each run continues at the stored positions.
-async fn run(app: &Arc<App>, tasks: &TaskTracker, handle: Collection) -> Outcome {
+async fn run(app: &Arc<App>, tasks: &TaskTracker, handle: Collection, holder: Option<Holder>) -> Outcome {
     // The last run may still be storing records. Its positions must be read after that, or the records are repeated.
     tasks.close();
     tasks.wait().await;
@@ -93,7 +102,8 @@ async fn run(app: &Arc<App>, tasks: &TaskTracker, handle: Collection) -> Outcome
     let _end_with_this_run = ended.clone().drop_guard();
     collection.set_active(Some(Instant::now()));
     let (app, tracker) = (app.clone(), tasks.clone());
-    let drive = move || Driver::new(app, tracker, ended).map(|driver| driver.run(&handle)).map_err(Failure::new);
+    let drive =
+        move || Driver::new(app, tracker, ended, holder).map(|driver| driver.run(&handle)).map_err(Failure::new);
     let driven = tasks.spawn_blocking(drive).await;
     collection.set_active(None);
     let outcome = driven.unwrap_or_else(|panic| Err(panic.into()));
@@ -101,21 +111,28 @@ async fn run(app: &Arc<App>, tasks: &TaskTracker, handle: Collection) -> Outcome
 }
 
 impl Driver {
-    fn new(app: Arc<App>, tasks: TaskTracker, ended: CancellationToken) -> Result<Self, String> {
+    fn new(
+        app: Arc<App>,
+        tasks: TaskTracker,
+        ended: CancellationToken,
+        holder: Option<Holder>,
+    ) -> Result<Self, String> {
         let positions =
             app.store.settings(POSITION_PREFIX).map_err(|error| format!("cannot read the positions: {error}"))?;
-        let own = &app.config.own;
-        // The store can be a link to another disk.
-        let data = vec![own.data.clone(), own.data.join("store")];
-        let host =
-            Host { name: own.name.clone(), data, kubernetes: app.config.kubernetes_api(), compile: stages::compile };
-        let collector = Collector::new(&app.config.collect, &host, &positions).map_err(|error| error.to_string())?;
+        let anew = || Sources::new(&app.config.collect, &host(&app.config));
+        let sources = holder.and_then(Holder::finish).map_or_else(anew, Ok);
+        let collector = sources.and_then(|sources| Collector::new(sources, &positions));
+        let collector = collector.map_err(|error| error.to_string())?;
         Ok(Self { app, runtime: Handle::current(), tasks, ended, collector, held: Vec::new() })
     }
 
     fn run(mut self, handle: &Collection) {
+        let mut is_ending = false;
         while self.is_running() {
-            let is_ending = handle.ending.is_cancelled();
+            if !is_ending && handle.ending.is_cancelled() {
+                is_ending = true;
+                self.collector.handle_stopping();
+            }
             if is_ending && handle.last.is_cancelled() {
                 self.collector.handle_ending();
             }
@@ -132,7 +149,11 @@ impl Driver {
             self.report(None);
             if !has_more {
                 if is_ending && self.held.is_empty() {
-                    return handle.done.cancel();
+                    handle.done.cancel();
+                }
+                // A further poll would cut the lines that are being written.
+                if handle.done.is_cancelled() && handle.last.is_cancelled() {
+                    return;
                 }
                 thread::sleep(POLL_INTERVAL);
             }
@@ -243,6 +264,13 @@ pub(super) fn tenant_of(app: &App, part: &Collected) -> String {
     if part.namespace.is_empty() { &app.config.collect.tenant } else { &part.namespace }.clone()
 }
 
+/// Returns the facts that collection needs about this node.
+pub(super) fn host(config: &Config) -> Host {
+    // The store can be a link to another disk.
+    let data = vec![config.own.data.clone(), config.own.data.join("store")];
+    Host { name: config.own.name.clone(), data, kubernetes: config.kubernetes_api(), compile: stages::compile }
+}
+
 async fn deliver(app: &App, collected: Arc<Collected>) -> Result<Stored, IntakeError> {
     // Waiting for copies would only slow down the reader, because the position advances with the local write.
     let delivery = Delivery::new("collect", tenant_of(app, &collected));
@@ -254,6 +282,8 @@ async fn deliver(app: &App, collected: Arc<Collected>) -> Result<Stored, IntakeE
 
 /// Maximum time by which the last lines delay the stop of the node.
 const FINISH_MAX: Duration = Duration::from_secs(5);
+/// The same for a member that stays, whose next start continues at its positions.
+const LAST_READ_MAX: Duration = Duration::from_secs(2);
 /// Maximum size of the held records. Beyond it, all tenants wait for the next one that is refused.
 const HELD_BYTES_MAX: usize = 64 << 20;
 /// Maximum time between two attempts to store the same records, and between two looks for new files meanwhile.

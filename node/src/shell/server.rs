@@ -3,10 +3,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use axum::Router;
 use futures::FutureExt;
 use logmesh_runtime::config::Own;
 use logmesh_runtime::jobs::Jobs;
 use logmesh_runtime::tls::{Acceptor, Expiries, TlsError};
+use prometheus_client::metrics::counter::Counter;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -53,15 +55,18 @@ impl Port {
     }
 
     pub(super) fn serve(self, app: &SharedApp) -> Serving {
-        let end = CancellationToken::new();
-        let server = Server {
-            listener: Some(self.listener),
-            router: http::router(app.clone()),
-            connections_max: self.connections_max,
-            closed: app.metrics.connections_closed.clone(),
-            end: end.clone(),
-        };
-        Serving { end, job: app.jobs.spawn("http", server, |server| server.run().map(Ok).boxed()) }
+        self.start(&app.jobs, http::router(app.clone()), app.metrics.connections_closed.clone())
+    }
+
+    /// Answers only the probes.
+    pub(super) fn serve_standby(self) -> Serving {
+        self.start(&Jobs::default(), http::standby_router(), Counter::default())
+    }
+
+    fn start(self, jobs: &Jobs, router: Router, closed: Counter) -> Serving {
+        let (end, connections_max) = (CancellationToken::new(), self.connections_max);
+        let server = Server { listener: Some(self.listener), router, connections_max, closed, end: end.clone() };
+        Serving { end, job: jobs.spawn("http", server, |server| server.run().map(Ok).boxed()) }
     }
 }
 

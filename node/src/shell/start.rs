@@ -21,6 +21,7 @@ use super::exposure::Exposure;
 use super::network::Network;
 use super::open::open;
 use super::server::{self, Port, Serving};
+use super::standby::{self, Holder, Turn};
 use super::{RunError, background, forwarding, original, replace};
 use crate::app::SharedApp;
 use crate::auth::{Oidc, TokenFiles};
@@ -58,8 +59,12 @@ impl Running {
     }
 }
 
-/// Starts a node. A node that has left the mesh starts only with `rejoin`.
-pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, RunError> {
+/// Starts a node. A node that has left the mesh starts only with `rejoin`. Returns `None` if `stop` ends a standby.
+pub(super) async fn start(
+    mut config: Config,
+    rejoin: bool,
+    stop: impl Future<Output = ()>,
+) -> Result<Option<Running>, RunError> {
     let exposure = Exposure::of(&config.own).ok_or(RunError::Exposed { address: config.own.http })?;
     if config.is_forwarder() {
         config.isolate();
@@ -71,6 +76,8 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
     let tls = server::start_tls(&config.own, &jobs, &certificates)?;
     let (oidc, files) = (Oidc::start(&config.own.oidc, &jobs)?, TokenFiles::start(&config.own.token_files, &jobs)?);
     let ((descriptors, settings), copy) = (divide_resources(&mut config)?, config.clone());
+    let holder = Holder::start(&config);
+    let Turn::Free(probes) = standby::wait(&config, tls.clone(), holder.as_ref(), stop).await? else { return Ok(None) };
     let opened = tokio::task::spawn_blocking(move || open(&copy, settings)).await;
     let (store, identity, recovered, contacts, changes) = opened.expect("opening does not panic")?;
     let admin = exposure.apply(&config.own.data).map_err(RunError::AdminToken)?;
@@ -81,6 +88,10 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
     original::refuse_copy(&config.own.data, &identity).await?;
     let session = config.is_forwarder().then(|| Session::open(&config)).transpose()?;
     let boot = Boot::new(Clock::timestamp(), rand::random());
+    if let Some(probes) = probes {
+        probes.close();
+        probes.finish().await;
+    }
     let port = Port::bind(&config.own, tls, descriptors.connections).await?;
     let sockets = Sockets::bind(&config, descriptors.senders, &jobs, &certificates).await?;
     let network = Network::start(&config, identity, boot).await?;
@@ -114,7 +125,7 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
         certificates,
         expects_others,
     };
-    Ok(launch(components, session, sockets, port))
+    Ok(Some(launch(components, session, sockets, port, holder)))
 }
 
 /// Divides the file descriptors, and returns the settings of the store with its part.
@@ -139,13 +150,19 @@ fn divide_resources(config: &mut Config) -> Result<(Descriptors, StoreSettings),
 }
 
 /// Starts the jobs, and then lets clients in.
-fn launch(components: Components, session: Option<Session>, sockets: Sockets, port: Port) -> Running {
+fn launch(
+    components: Components,
+    session: Option<Session>,
+    sockets: Sockets,
+    port: Port,
+    holder: Option<Holder>,
+) -> Running {
     let holdings = session.as_ref().map(|_| components.replica.holdings()).unwrap_or_default();
     let Assembled { app, stopped, audit, inputs } = assemble(components);
     forwarding::start(&app, session, holdings);
     let reopen = inputs.reopen.clone();
     background::start(&app, inputs);
-    let collection = Collection::start(&app);
+    let collection = Collection::start(&app, holder);
     let listeners = sockets.serve(&app.intake, &app.metrics, app.state.subscribe(), &app.jobs);
     let http = port.serve(&app);
     Running { app, stopped, reopen, audit, listeners, collection, http }

@@ -92,6 +92,7 @@ pub use frames::Frames;
 pub use logmesh_base::format::DiskFormat;
 pub use logmesh_base::ledger::LedgerEntry;
 pub use marks::Reach;
+pub use open::is_locked;
 pub use recover::{Recovered, RecoveredSegment};
 pub use restore::{Packaged, RestoreError, Restored};
 pub use scan::{

@@ -132,6 +132,11 @@ fn is_damaged(path: &Path) -> bool {
     path.join(DAMAGED).exists() || (!database.join(CURRENT).exists() && has_files())
 }
 
+/// Returns whether a process has the store in `path` open. Changes no file.
+pub fn is_locked(path: &Path) -> bool {
+    File::open(path.join(LOCK)).is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
 fn lock(path: &Path) -> Result<File, OpenError> {
     let file = path.join(LOCK);
     let failed = |source| OpenError::Directory { path: path.to_owned(), source };

@@ -1,8 +1,10 @@
 //! A file that has just been opened, and the evidence that relates it to known files.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use logmesh_base::time::Timestamp;
@@ -12,7 +14,6 @@ use super::content::Content;
 use super::listing::{Kind, Listed, originals};
 use super::position::{Fingerprint, HEAD_BYTES, Likeness, Position, Stamp, TAIL_BYTES};
 use super::rewriting::is_rerun;
-use crate::access::Access;
 use crate::times::{Times, between};
 
 /// A file without a position.
@@ -28,14 +29,14 @@ pub(super) struct Candidate<'a> {
 }
 
 impl<'a> Candidate<'a> {
-    /// Opens a file. Returns `None` if it was replaced since the search, or if it may be an unfinished copy.
+    /// Examines a file. Returns `None` if it was replaced since the search, or if it may be an unfinished copy.
     pub(super) fn open(
-        access: &Access,
+        file: Arc<File>,
         known: &BTreeMap<u64, Known>,
         now: Timestamp,
         listed: &'a Listed,
     ) -> io::Result<Option<Self>> {
-        let mut content = Content::new(access.open(&listed.path)?, listed.kind == Kind::Compressed);
+        let mut content = Content::new(file, listed.kind == Kind::Compressed);
         let stamp = Stamp::of(&content.metadata()?);
         let is_fresh = between(stamp.modified, now) < COPY_WAIT;
         let is_compressing = is_fresh && content.is_gzip() && listed.path.with_extension("").exists();
@@ -76,9 +77,9 @@ impl<'a> Candidate<'a> {
         self.listed.path.ancestors().skip(1).take(2).any(|near| Path::new(&position.log).parent() == Some(near))
     }
 
-    /// Returns whether a rotation of a position's log can have produced the name of this file.
+    /// Returns whether a rotation of a position's log can have produced the name of this file, or have removed it.
     pub(super) fn may_be_rotation_of(&self, position: &Position) -> bool {
-        self.listed.kind != Kind::Current || self.former_logs.contains(&position.log)
+        self.listed.kind != Kind::Current || self.listed.is_gone || self.former_logs.contains(&position.log)
     }
 
     /// Returns whether a partial match is evidence of a copy. The first line alone suffices only with a rotated name.

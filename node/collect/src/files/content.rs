@@ -24,8 +24,7 @@ struct Gzip {
 }
 
 impl Content {
-    pub(super) fn new(file: File, is_gzip: bool) -> Self {
-        let file = Arc::new(file);
+    pub(super) fn new(file: Arc<File>, is_gzip: bool) -> Self {
         Self { gzip: is_gzip.then(|| Box::new(Gzip::new(&file))), file }
     }
 

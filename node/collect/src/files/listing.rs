@@ -34,6 +34,7 @@ pub(super) struct Listing<'a> {
 pub(super) struct Directories(Vec<(PathBuf, Option<Stamp>)>);
 
 /// A file that belongs to a job.
+#[derive(Clone)]
 pub(super) struct Listed {
     /// The index of the job.
     pub(super) job: usize,
@@ -42,6 +43,8 @@ pub(super) struct Listed {
     pub(super) log: String,
     pub(super) stamp: Stamp,
     pub(super) kind: Kind,
+    /// Whether the file has lost this name, and only a held descriptor leads to it.
+    pub(super) is_gone: bool,
 }
 
 /// The stages of rotation. A file can be a copy of a file in an earlier stage.
@@ -165,7 +168,14 @@ impl<'a> Listing<'a> {
         let Ok(metadata) = fs::metadata(&path).map_err(|error| self.note(index, &path, &error)) else { return };
         let stamp = Stamp::of(&metadata);
         if metadata.is_file() && !self.is_at_limit(index, self.files.len()) {
-            self.insert(Listed { job: index, log: log.to_string_lossy().into_owned(), path, stamp, kind });
+            self.insert(Listed {
+                job: index,
+                log: log.to_string_lossy().into_owned(),
+                path,
+                stamp,
+                kind,
+                is_gone: false,
+            });
         }
     }
 

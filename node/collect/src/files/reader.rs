@@ -42,6 +42,8 @@ pub(super) struct Reader {
     container: Option<Arc<Container>>,
     /// Whether this is the log of a Logmesh node.
     pub(super) is_own: bool,
+    /// The labels that an earlier run has found. A deleted container reveals none.
+    pub(super) saved_labels: Option<Labels>,
     pub(super) state: State,
     pub(super) is_deleted: bool,
     pub(super) opened_at: Timestamp,
@@ -87,6 +89,7 @@ impl Reader {
             lacks_labels: true,
             container: None,
             is_own: false,
+            saved_labels: None,
             state: State::Behind,
             is_deleted: false,
             opened_at: now,
@@ -149,6 +152,13 @@ impl Reader {
     /// Returns why the rest of a compressed file cannot be read.
     pub(super) fn damage(&self) -> Option<&str> {
         self.content.damage()
+    }
+
+    /// Returns the labels that all streams share, unless some are still missing.
+    pub(super) fn known_labels(&self) -> Option<Labels> {
+        let mut labels = Labels::clone(&self.labels.as_ref().filter(|_| !self.lacks_labels)?[0]);
+        labels.remove("stream");
+        Some(labels)
     }
 
     pub(super) fn is_at_start(&self) -> bool {
@@ -357,7 +367,8 @@ impl Reader {
         }
         self.container = found.zip(path).map(|(found, path)| Arc::new(found.pod.container(path.container)));
         let further = self.container.as_ref().map(|container| container.labels.clone()).or(further);
-        let further = further.or_else(|| docker_mark(log));
+        let saved = self.saved_labels.clone().filter(|_| self.lacks_labels && self.is_deleted);
+        let further = saved.or(further).or_else(|| docker_mark(log));
         // A pod must not override its namespace, because tokens can be limited to one.
         let labels: Labels = further.into_iter().flatten().chain(labels).chain(job.labels.clone()).collect();
         let image = labels.get("image").and_then(|image| image.rsplit('/').next()?.split([':', '@']).next());

@@ -15,7 +15,7 @@ use super::candidate::{COPY_WAIT, Candidate};
 use super::listing::{Kind, Listed, Listing, describe};
 use super::position::{Likeness, Position, Stamp};
 use super::reader::{Reader, State, WRITE_DELAY_MAX};
-use super::{Files, Known, count_truncation};
+use super::{Files, Known, LOST_AFTER, count_truncation};
 use crate::settings::Start;
 use crate::times::between;
 
@@ -28,13 +28,14 @@ enum Identity {
 impl Files {
     /// Opens the files that have unread lines or may get some.
     pub(super) fn scan(&mut self, now: Timestamp) {
-        let Listing { files, directories, mut problems, .. } = Listing::search(&self.access, &self.jobs);
+        let Listing { mut files, directories, mut problems, .. } = Listing::search(&self.access, &self.jobs);
         self.watched_since.get_or_insert(now);
         self.directories = directories;
         for (job, status) in self.statuses.iter_mut().enumerate() {
             status.files = Some(files.iter().filter(|file| file.job == job).count() as u64);
             (status.lag_bytes, status.problem) = (Some(0), problems.remove(&job));
         }
+        self.descriptors.add_gone(&mut files, self.open_max);
         let (mut unread, idle) = self.locate(now, &files);
         let inodes: HashSet<_> = self.known.values().map(|known| known.position.stamp.inode).collect();
         let has_stayed = |file: &Listed| file.kind == Kind::Current && inodes.contains(&file.stamp.inode);
@@ -43,19 +44,25 @@ impl Files {
         let mut free = self.close_idle(unread.len());
         // Only a scan notices that a closed file grows.
         self.must_scan |= unread.len() + idle.len() > free;
+        let mut waiting = HashSet::new();
+        self.is_crowded = false;
         for (at, file) in unread.iter().chain(&idle).enumerate() {
             if free == 0 && !self.skips(file) {
+                self.is_crowded |= at < unread.len();
+                waiting.extend((file.is_gone && at < unread.len()).then_some(file.stamp.inode));
                 *self.statuses[file.job].lag_bytes.get_or_insert(0) +=
                     if at < unread.len() { file.stamp.bytes } else { 0 };
                 continue;
             }
             match self.open(now, file) {
-                Ok(is_open) => free = free.saturating_sub(is_open.into()),
+                Ok(true) => free = free.saturating_sub(1),
+                Ok(false) if self.skips(file) || self.copies.contains_key(&file.stamp) => {}
+                Ok(false) => _ = waiting.insert(file.stamp.inode),
                 Err(error) if error.kind() == ErrorKind::NotFound => self.must_scan = true,
                 Err(error) => self.statuses[file.job].problem = Some(describe(&file.path, &error)),
             }
         }
-        self.count_gaps(now);
+        self.descriptors.keep(&waiting);
         self.forget_gone(now);
     }
 
@@ -83,7 +90,7 @@ impl Files {
             known.kind = listed.map(|file| file.kind);
             let Some(file) = listed else { continue };
             known.path.clone_from(&file.path);
-            known.is_missed = false;
+            known.missed_since = None;
             if unread_bytes == 0 && known.gone_since.is_none() {
                 idle.extend(unknown.remove(&stamp.inode).filter(|file| file.kind == Kind::Current));
             }
@@ -110,7 +117,7 @@ impl Files {
 
     /// Opens a file and gives it a position. Returns whether it stays open.
     fn open(&mut self, now: Timestamp, listed: &Listed) -> io::Result<bool> {
-        let candidate = Candidate::open(&self.access, &self.known, now, listed)?;
+        let candidate = Candidate::open(self.descriptors.open(&self.access, listed)?, &self.known, now, listed)?;
         self.must_scan |= candidate.is_none();
         let Some(mut candidate) = candidate else { return Ok(false) };
         let (id, mut position) = match self.identify(now, &mut candidate)? {
@@ -134,9 +141,15 @@ impl Files {
         let mut reader = Reader::new(job, now, candidate.content, candidate.end, &position);
         reader.set_head(&mut position, &candidate.head);
         reader.is_own = std::fs::metadata("/dev/stderr").is_ok_and(|own| Stamp::of(&own).inode == listed.stamp.inode);
+        let note = self.known.get(&id).map(|known| known.note.clone()).unwrap_or_default();
+        reader.saved_labels = Some(note.labels.clone()).filter(|labels| !labels.is_empty());
+        if listed.is_gone {
+            reader.check(now, &mut position)?;
+        }
         let reader = (!self.skips(listed)).then(|| Box::new(reader));
-        let (is_open, kind, behind_since) = (reader.is_some(), Some(listed.kind), Some(now));
-        let known = Known::new(Some(listed.job), position);
+        let (is_open, kind, behind_since) =
+            (reader.is_some(), Some(listed.kind).filter(|_| !listed.is_gone), Some(now));
+        let known = Known { note, ..Known::new(Some(listed.job), position) };
         let previous = self.known.insert(id, Known { reader, kind, path: listed.path.clone(), behind_since, ..known });
         if previous.is_some_and(|previous| previous.state() == Some(State::Truncated)) {
             count_truncation(&mut self.statuses[listed.job], &listed.log);
@@ -188,7 +201,7 @@ impl Files {
             let (position, is_rotated) = (&known.position, candidate.may_be_rotation_of(&known.position));
             if position.fingerprint.head_bytes() == 0 && (is_rotated || position.stamp.inode.1 == stamp.inode.1) {
                 // A file that was empty cannot be recognised. Its successor is read as a new file.
-                known.is_missed = false;
+                known.missed_since = None;
             }
             if !candidate.may_continue(known) {
                 continue;
@@ -214,22 +227,6 @@ impl Files {
         Ok(identity)
     }
 
-    /// Counts the files that were replaced while the node was stopped, and that no file continues.
-    fn count_gaps(&mut self, now: Timestamp) {
-        let mut missed = HashMap::new();
-        for known in self.known.values_mut() {
-            if known.is_missed && known.gone_since.is_some_and(|since| between(since, now) >= LOST_AFTER) {
-                known.is_missed = false;
-                missed.extend(known.job.map(|job| (known.position.log.clone(), job)));
-            }
-        }
-        for known in self.known.values().filter(|known| known.kind == Some(Kind::Current)) {
-            let Some((file, job)) = missed.remove_entry(&known.position.log) else { continue };
-            warn!(file, "file replaced while the node was stopped, and no plain or gzip copy found; lines may be lost");
-            self.statuses[job].gaps += 1;
-        }
-    }
-
     /// Counts the unread bytes of files that have disappeared, and removes their positions after a while.
     fn forget_gone(&mut self, now: Timestamp) {
         let mut gone = Vec::new();
@@ -248,7 +245,7 @@ impl Files {
         }
         gone.sort_unstable();
         for (rank, (age, id)) in gone.into_iter().enumerate() {
-            if rank >= GONE_MAX || age >= FORGET_AFTER {
+            if (rank >= GONE_MAX && self.known[&id].missed_since.is_none()) || age >= FORGET_AFTER {
                 self.known.remove(&id);
                 self.changed.insert(id);
             }
@@ -266,8 +263,6 @@ impl Known {
 /// How long a file such as `app.1.log` waits if it looks like a copy of `app.log`. Unless `app.log` is truncated by then, the
 /// file is a log of its own.
 const TRUNCATION_WAIT: Duration = Duration::from_secs(10);
-/// How long a file must be gone, without a copy, before its unread bytes count as lost.
-const LOST_AFTER: Duration = Duration::from_secs(20);
 /// How long the position of a missing file is kept. The file may be on a disk that is not mounted yet.
 const FORGET_AFTER: Duration = Duration::from_secs(86_400);
 /// Maximum positions of missing files. The oldest are removed.

@@ -108,7 +108,7 @@ const BY_SOURCE: [(&str, MetricType, &str, Reading); 11] = [
     ("records", Counter, "Records that were read", |source| Some(source.records)),
     ("dropped", Counter, "Records dropped by a job or by the limit of the own log", |source| Some(source.dropped)),
     ("truncations", Counter, "Truncations of files, each of which can lose lines", |source| Some(source.truncations)),
-    ("gaps", Counter, "Gaps in the journal, and files replaced during a downtime and not found", |source| {
+    ("gaps", Counter, "Gaps in the journal, and files that have vanished during a downtime", |source| {
         Some(source.gaps)
     }),
     ("lost_bytes", Counter, "Bytes that disappeared before they were read", |source| Some(source.lost_bytes)),

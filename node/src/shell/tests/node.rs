@@ -41,7 +41,7 @@ impl Node {
         let environment = variables.map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
         let config = Loaded::load(&Typed { environment, ..Typed::default() }).and_then(Loaded::admit).unwrap();
         let (runtime, stop) = (Runtime::new().unwrap(), CancellationToken::new());
-        let running = runtime.block_on(start::start(config, false)).unwrap();
+        let running = runtime.block_on(start::start(config, false, std::future::pending())).unwrap().unwrap();
         let app = running.app.clone();
         let ended = runtime.spawn(supervise(running, stop.clone().cancelled_owned()));
         let node = Self { app, mesh, stop, ended, runtime, data };
