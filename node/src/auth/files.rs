@@ -36,7 +36,7 @@ struct TokenFile {
 impl TokenFiles {
     /// Reads the files, and starts the job that reloads them.
     pub(crate) fn start(entries: &[String], jobs: &Jobs) -> Result<Self, TokenFileError> {
-        let open = |entry: &String| TokenFile::open(entry).map_err(|why| TokenFileError { entry: entry.clone(), why });
+        let open = |entry: &String| TokenFile::new(entry).map_err(|why| TokenFileError { entry: entry.clone(), why });
         let files = Self(entries.iter().map(open).collect::<Result<_, _>>()?);
         if !entries.is_empty() {
             jobs.spawn("token-files", files.clone(), |files| files.reload().boxed());
@@ -71,7 +71,7 @@ impl TokenFiles {
 }
 
 impl TokenFile {
-    fn open(entry: &str) -> Result<Self, String> {
+    fn new(entry: &str) -> Result<Self, String> {
         let (path, rights, tenants) = parse_entry(entry)?;
         let path = PathBuf::from(path);
         let name = path.file_name().unwrap_or_default().to_string_lossy();
