@@ -89,6 +89,35 @@ fn a_host_of_weight_0_leaves_at_sigterm_and_returns_unless_it_cannot_hand_over()
 }
 
 #[test]
+fn a_new_host_with_the_name_of_a_dead_one_names_it_and_forgets_it() {
+    let _turn = Weight::Light.turn();
+    let (mut mesh, pushed) = (Mesh::start(4, &[("LOGMESH_STANDIN_AFTER", "2s")]), records(10));
+    Protocol::LokiJson.push_well(&mesh.client(1), "kept", &pushed);
+    let dead = format!("node d ({})", mesh.nodes[3].short_id());
+    mesh.nodes[3].kill9();
+    let run = |node: &Node, words: &[&str]| run_logmesh(&[words, &["--node", &node.client().url("")]].concat());
+    mesh.wait_member(1, "d", "away");
+    let (status, _, said) = run(&mesh.nodes[1], &["leave", "--wait"]);
+    assert!(status.success(), "{said}");
+
+    // After these restarts, gossip no longer knows the dead node.
+    mesh.nodes[1].terminate();
+    [0, 2].into_iter().for_each(|at| mesh.nodes[at].kill9());
+    std::fs::remove_dir_all(&mesh.nodes[3].plan.data).unwrap();
+    [0, 2, 3].into_iter().for_each(|at| mesh.nodes[at].start());
+    mesh.wait_met();
+    mesh.wait_member(3, "b", "departed");
+    mesh.wait_member(3, "d", "away");
+    assert!(find_all(&mesh.client(3), KEPT).warnings.iter().any(|warning| warning.contains(&dead)));
+    assert!(run(&mesh.nodes[3], &["query", KEPT]).2.contains(&dead));
+    let (status, _, said) = run(&mesh.nodes[3], &["forget", "d"]);
+    assert!(status.success(), "{said}");
+    let complete = || Some(find_all(&mesh.client(3), KEPT)).filter(|found| found.complete);
+    eventually(LONG_TIMEOUT, "a complete answer", complete)
+        .assert_has(pushed.iter().map(|record| record.line.as_str()));
+}
+
+#[test]
 fn a_mistyped_replacement_does_not_join_although_its_seed_answers_late() {
     let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[]);

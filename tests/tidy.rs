@@ -343,7 +343,7 @@ const RUNTIME_MODULES: Uses = &[
     ("config", &["stages"]),
     ("tls", &["config", "jobs"]),
     ("metrics", &["jobs"]),
-    ("announce", &["config"]),
+    ("announce", &["config", "facts"]),
     ("mesh", &["budget"]),
     ("policies", &["mesh"]),
     ("recorder", &["budget", "clock", "mesh", "policies"]),

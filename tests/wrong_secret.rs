@@ -71,7 +71,7 @@ fn start_with_wrong_secret(mesh: &mut Mesh, at: usize) {
 }
 
 fn wait_named(mesh: &Mesh, at: usize, id: &str) {
-    let expected = format!("does not talk to node {id}");
+    let expected = format!("({id}); `logmesh status` shows the reason");
     eventually(SHORT_TIMEOUT, "an answer names the node", || {
         let found = find_all(&mesh.client(at), KEPT);
         (!found.complete && found.warnings.iter().any(|warning| warning.contains(&expected))).then_some(())

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use indicatif::ProgressBar;
 use logmesh::api::members::LEAVE_PATH;
-use logmesh::api::status::NodeState;
+use logmesh::api::status::{Member, NodeState};
 
 use super::client::{Client, Target};
 use super::output::{printable, stderr, stdout};
@@ -21,13 +21,19 @@ pub(super) struct Leave {
     /// Wait until all data is copied and the node can be stopped
     #[arg(long)]
     wait: bool,
+    /// Let a running node that has left restart itself and join again
+    #[arg(long, conflicts_with = "wait")]
+    undo: bool,
 }
 
 impl Leave {
     /// Tells the node to leave. With `--wait`, returns only when it has left.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let client = self.target.client(ANSWER_TIMEOUT)?;
-        let said = if self.wait {
+        let said = if self.undo {
+            client.delete(LEAVE_PATH, &[], &[])?.accepted(&client)?;
+            "the node restarts and joins the mesh again"
+        } else if self.wait {
             leave_and_wait(&client)?;
             "the node has left; it can be stopped and its data deleted"
         } else {
@@ -51,17 +57,23 @@ fn begin(client: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Waits until the node has left, however long this takes. If the user interrupts the command, the node still leaves.
+/// Waits until the node has left. Fails if it needs a member that stays away. If the command ends, the node still leaves.
 fn wait_until_left(client: &Client) -> Result<(), Failure> {
     let is_terminal = io::stderr().is_terminal();
     let bar = if is_terminal { ProgressBar::new_spinner() } else { ProgressBar::hidden() };
-    let mut told = String::new();
+    let (mut told, began) = (String::new(), Instant::now());
     loop {
         let (mesh, _) = status::ask(client)?;
         match &mesh.state {
             NodeState::Left => break,
             NodeState::Leaving => {
                 let progress = status::leaving_progress(&mesh);
+                let is_lost = |member: &&Member| member.since_seconds >= Some(ABSENCE_MAX.as_secs_f64());
+                let awaited = status::blocking_leave(&mesh);
+                if began.elapsed() >= STALL_MAX && !awaited.is_empty() && awaited.iter().all(is_lost) {
+                    bar.finish_and_clear();
+                    return Err(Failure::NotDone(format!("the node has not left, and keeps {progress}")));
+                }
                 if !is_terminal && progress != told {
                     writeln!(stderr(), "{progress}")?;
                 }
@@ -103,7 +115,9 @@ fn wait_until_collected(client: &Client) -> Result<(), Failure> {
     }
 }
 
-/// Maximum time that collection may be behind without reading a record.
+/// Time after which a member that is away is no longer taken to be restarting.
+const ABSENCE_MAX: Duration = Duration::from_secs(60);
+/// Maximum time that collection may be behind without reading a record, and that the command waits for a lost member.
 const STALL_MAX: Duration = Duration::from_secs(15);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 

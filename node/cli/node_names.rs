@@ -1,11 +1,12 @@
 //! Replaces the ids of nodes by their names, in texts for people.
 
+use logmesh::api::problems::{called, short};
 use logmesh::api::status::Member;
 
 use super::client::Client;
 use super::output::{printable, warn};
 
-/// The members whose name is known, and belongs to no other.
+/// The members whose name is known.
 #[derive(Debug, Default)]
 pub(super) struct NodeNames(Vec<Member>);
 
@@ -18,24 +19,42 @@ impl NodeNames {
     }
 
     fn new(members: &[Member]) -> Self {
-        let is_unique = |member: &&Member| members.iter().filter(|other| other.name == member.name).count() == 1;
-        Self(members.iter().filter(|member| !member.name.is_empty()).filter(is_unique).cloned().collect())
+        Self(members.iter().filter(|member| !member.name.is_empty()).cloned().collect())
     }
 
-    /// Returns the name of a node, or else the end of its id.
+    /// Returns the name of a node, with the end of its id if another has the name. Without a name, returns the latter.
     pub(super) fn name(&self, id: &str) -> String {
-        let member = self.0.iter().find(|member| short(&member.node) == short(id));
-        printable(member.map_or(short(id), |member| &member.name))
+        printable(&match self.0.iter().find(|member| short(&member.node) == short(id)) {
+            Some(member) if self.is_unique(member) => member.name.clone(),
+            Some(member) => called(member),
+            None => short(id).to_owned(),
+        })
     }
 
-    /// Returns a text with names in place of the ends of ids. Whole ids stay, as in the names of objects.
+    /// Returns a text with names in place of the ends of ids. An id stays beside a name that two members have, and in
+    /// commands for them. Whole ids stay, as in the names of objects.
     pub(super) fn apply(&self, text: &str) -> String {
-        let replace = |piece: &str| {
-            let word = piece.trim_end_matches(|c: char| !c.is_ascii_alphanumeric());
-            let member = self.0.iter().find(|member| word.len() == ID_CHARACTERS && short(&member.node) == word);
-            format!("{}{}", member.map_or(word, |member| &member.name), &piece[word.len()..])
-        };
-        printable(&text.split_inclusive(|c: char| !c.is_ascii_alphanumeric()).map(replace).collect::<String>())
+        let mut text = text.to_owned();
+        for member in &self.0 {
+            let (id, both) = (short(&member.node), called(member));
+            if !text.contains(id) {
+                continue;
+            }
+            if self.is_unique(member) {
+                let replace = |piece: &str| match piece.trim_end_matches(is_border) == id {
+                    true => piece.replacen(id, &member.name, 1),
+                    false => piece.to_owned(),
+                };
+                text = text.replace(&both, id).split_inclusive(is_border).map(replace).collect();
+            } else {
+                text = text.replace(&format!("node {id}"), &format!("node {both}"));
+            }
+        }
+        printable(&text)
+    }
+
+    fn is_unique(&self, member: &Member) -> bool {
+        self.0.iter().filter(|other| other.name == member.name).count() == 1
     }
 }
 
@@ -47,12 +66,9 @@ pub(super) fn warn_with_names(client: &Client, tenant: Option<&str>, warnings: &
     }
 }
 
-fn short(id: &str) -> &str {
-    id.get(id.len().saturating_sub(ID_CHARACTERS)..).unwrap_or(id)
+fn is_border(letter: char) -> bool {
+    !letter.is_ascii_alphanumeric()
 }
-
-/// Number of characters at the end of a node's id that messages show.
-const ID_CHARACTERS: usize = 8;
 
 #[cfg(test)]
 mod tests {
@@ -65,6 +81,10 @@ mod tests {
         let names = NodeNames::new(&members);
         assert_eq!(names.apply("AAAAAAAA, BBBBBBBB, DDDDDDDD"), "web-1, BBBBBBBB, DDDDDDDD");
         assert_eq!(names.apply("v1/xxAAAAAAAA-3f on (AAAAAAAA)"), "v1/xxAAAAAAAA-3f on (web-1)");
-        assert_eq!([names.name("xxAAAAAAAA"), names.name("xxCCCCCCCC")], ["web-1", "CCCCCCCC"]);
+        assert_eq!([names.name("xxAAAAAAAA"), names.name("xxCCCCCCCC")], ["web-1", "db (CCCCCCCC)"]);
+        assert_eq!(names.apply("node web-1 (AAAAAAAA): forget AAAAAAAA"), "node web-1: forget web-1");
+        for text in ["node BBBBBBBB: forget BBBBBBBB", "node db (BBBBBBBB): forget BBBBBBBB"] {
+            assert_eq!(names.apply(text), "node db (BBBBBBBB): forget BBBBBBBB");
+        }
     }
 }

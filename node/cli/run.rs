@@ -53,7 +53,8 @@ impl Run {
             }
             // Restart without dropping the runtime. Dropping it would wait for its threads, which may be blocked by the
             // disk.
-            Ok(Ended::Reopen) => Err(restart()),
+            Ok(Ended::Reopen) => Err(restart(None)),
+            Ok(Ended::Rejoin) => Err(restart((!self.rejoin).then_some("--rejoin"))),
             Err(error) => {
                 // Do not drop the runtime here either. Its tasks would close the database while the process exits, and
                 // RocksDB aborts if it uses its global variables after their destruction.
@@ -113,8 +114,8 @@ impl FromArgMatches for Flags {
     }
 }
 
-/// Replaces this process by a new one with the same arguments. Returns only if that fails.
-fn restart() -> Failure {
+/// Replaces this process by a new one with the same arguments and `flag`. Returns only if that fails.
+fn restart(flag: Option<&str>) -> Failure {
     let mut arguments = std::env::args_os();
     // If an upgrade has replaced the running binary, this path no longer exists. `/proc/self/exe` still works.
     let binary = std::env::current_exe().ok().filter(|path| path.exists());
@@ -122,7 +123,7 @@ fn restart() -> Failure {
     if let Some(name) = arguments.next() {
         command.arg0(name);
     }
-    let source = command.args(arguments).exec();
+    let source = command.args(arguments).args(flag).exec();
     Failure::File { what: "cannot restart this node to open its store again; start it yourself".to_owned(), source }
 }
 

@@ -71,15 +71,27 @@ pub(super) fn ask(client: &Client) -> Result<(Mesh, Answer), ClientError> {
 
 /// Says what this node waits for while it leaves the mesh.
 pub(super) fn leaving_progress(mesh: &Mesh) -> String {
-    let away: Vec<String> = mesh.remaining().filter(|member| member.state == MemberState::Away).map(called).collect();
+    let away = Vec::from_iter(mesh.remaining().filter(|member| member.state == MemberState::Away && member.weight > 0));
+    let names = Vec::from_iter(away.iter().map(|member| called(member))).join(", ");
     if away.is_empty() {
         let owed = mesh.remaining().map(|member| member.owed_batches).sum();
         return format!("copying data to the other nodes; {} batches remain", human_count(owed));
     }
+    if blocking_leave(mesh).is_empty() {
+        return format!("copying data to the other nodes; {names} is away, and is skipped after mesh.standin_after");
+    }
+    let argument = if let [one] = away[..] { printable(short(&one.node)) } else { "NAME".to_owned() };
     format!(
-        "waiting for {}, which should have copies but is away: start it again, or run `logmesh forget` if its disk is lost",
-        away.join(", ")
+        "waiting for {names}, which should have copies but is away: start it again, or run `logmesh forget {argument}` if its \
+         disk is lost"
     )
+}
+
+/// Returns the absent members that can keep this node from leaving. It skips one if two other holders remain.
+pub(super) fn blocking_leave(mesh: &Mesh) -> Vec<&Member> {
+    let holders = || mesh.remaining().filter(|it| !it.own && it.weight > 0 && it.state != MemberState::Leaving);
+    let away = Vec::from_iter(holders().filter(|member| member.state == MemberState::Away));
+    if away.len() == 1 && mesh.copies.min(holders().count() as u64) > 2 { Vec::new() } else { away }
 }
 
 fn show(mesh: &Mesh, paint: Paint) -> String {

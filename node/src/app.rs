@@ -2,6 +2,7 @@
 
 mod archive;
 mod forwarders;
+pub(crate) mod lifecycle;
 mod members;
 pub(crate) mod transfers;
 mod vitals;
@@ -26,6 +27,7 @@ use logmesh_runtime::tls::Expiries;
 use logmesh_store::Store;
 use tokio::sync::{Semaphore, watch};
 
+use crate::app::lifecycle::Lifecycle;
 use crate::app::transfers::Transfers;
 use crate::auth::Auth;
 use crate::forwarders::Forwarders;
@@ -69,6 +71,7 @@ pub(crate) struct App {
     /// Whether the node has reached its mesh.
     pub(crate) join: watch::Receiver<Join>,
     pub(crate) state: Arc<watch::Sender<NodeState>>,
+    pub(crate) lifecycle: Lifecycle,
     pub(crate) net: Arc<logmesh_net::Net>,
     pub(crate) gossip: Arc<logmesh_gossip::Gossip>,
     /// Limits the number of tails.

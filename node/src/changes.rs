@@ -119,7 +119,7 @@ fn older_nodes(app: &App) -> Vec<String> {
     let seen = app.seen.borrow();
     let live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| node);
     let older = live.filter(|node| seen.facts.get(node).is_some_and(|known| !facts::keeps_history(known)));
-    older.map(|node| seen.names.get(node).cloned().unwrap_or_else(|| node.short())).collect()
+    older.map(|node| seen.called(*node)).collect()
 }
 
 const SECOND_NANOS: i64 = 1_000_000_000;

@@ -44,6 +44,8 @@ pub(crate) struct Intake {
     state: watch::Receiver<NodeState>,
     /// Set on a node that joins a mesh for the first time, and so does not know its rules yet.
     first_join: Option<watch::Receiver<Join>>,
+    /// Whether the node stays ready after it has left, and so must pass on the records of clients.
+    is_in_pod: bool,
     metrics: Arc<Metrics>,
     forwarding: Option<Arc<Forwarding>>,
 }
@@ -117,6 +119,7 @@ impl Intake {
             settings: settings.clone(),
             policies: policies.clone(),
             state: state.subscribe(),
+            is_in_pod: config.kubernetes_api().is_some(),
             first_join: first_join.filter(|_| !config.own.seeds.is_empty()),
             metrics: metrics.clone(),
             forwarding: None,
@@ -167,8 +170,10 @@ impl Intake {
     }
 
     /// Makes the checks that need no records. Callers use it before they read a body.
-    pub(crate) fn admit(&self, delivery: Delivery) -> Result<Admitted, IntakeError> {
-        if *self.state.borrow() == NodeState::Left && !delivery.is_relayed {
+    pub(crate) fn admit(&self, mut delivery: Delivery) -> Result<Admitted, IntakeError> {
+        let state = *self.state.borrow();
+        delivery.is_relayed |= self.is_in_pod && state == NodeState::Left;
+        if state == NodeState::Left && !delivery.is_relayed {
             return Err(IntakeError::Left);
         }
         self.forwarding.iter().try_for_each(|forwarding| forwarding.admit(&delivery.tenant))?;

@@ -12,6 +12,7 @@ mod cluster_events;
 mod collect;
 mod contacts;
 mod descriptors;
+mod drain;
 mod erasure;
 mod error;
 mod events;
@@ -22,6 +23,7 @@ mod forwarders;
 mod forwarding;
 mod group_commit;
 mod join;
+mod kubernetes;
 mod machine;
 mod mesh;
 mod network;
@@ -47,8 +49,10 @@ mod tests;
 mod usage;
 mod watchdog;
 
+use std::pin::pin;
 use std::time::Duration;
 
+use futures::FutureExt;
 use logmesh_protocol::replica::Input;
 use logmesh_runtime::config::Config;
 use logmesh_runtime::mesh::NodeState;
@@ -68,13 +72,15 @@ pub enum Ended {
     Stopped,
     /// The node's store must be reopened, which needs a new process.
     Reopen,
+    /// The node has left and should join again, which needs a new process.
+    Rejoin,
 }
 
-/// Runs a node until it is told to stop, or until a failure ends it. A node that has left the mesh starts only with
-/// `rejoin`.
+/// Runs a node until it is told to stop, or until a failure ends it. Outside pods, a node that has left the mesh
+/// starts only with `rejoin`.
 pub async fn run(config: Config, rejoin: bool) -> Result<Ended, RunError> {
     // One future serves both phases, so that no signal is lost between them.
-    let mut stop = std::pin::pin!(wait_for_signal());
+    let mut stop = pin!(wait_for_signal());
     match start::start(config, rejoin, &mut stop).await? {
         Some(node) => supervise(node, stop).await,
         None => Ok(Ended::Stopped),
@@ -85,10 +91,15 @@ pub async fn run(config: Config, rejoin: bool) -> Result<Ended, RunError> {
 /// the database, because both could block. The store recovers at the next start, as after a kill.
 async fn supervise(mut node: Running, stop: impl Future<Output = ()>) -> Result<Ended, RunError> {
     let app = node.app.clone();
+    let mut drained = pin!(async {
+        stop.await;
+        drain::before_stop(&app).await;
+    });
     tokio::select! {
-        () = stop => {}
+        () = &mut drained => {}
+        () = app.lifecycle.rejoin.cancelled() => {}
         () = app.jobs.essential_ended() => return Err(RunError::Died),
-        () = node.reopen.cancelled() => return Ok(Ended::Reopen),
+        () = node.reopen.cancelled() => if !app.lifecycle.draining.is_cancelled() { return Ok(Ended::Reopen) },
         // Another process has the same identity. Exit without announcing a clean stop. Otherwise, peers would believe
         // that the other process has stopped.
         address = tasks::older_duplicate(app.gossip.watch_duplicate()) => {
@@ -119,7 +130,11 @@ async fn supervise(mut node: Running, stop: impl Future<Output = ()>) -> Result<
         Ok(Err(_)) | Err(_) => warn!("stopped before the other nodes had received everything"),
     }
     node.end().await;
-    Ok(Ended::Stopped)
+    if !app.lifecycle.draining.is_cancelled() {
+        // Notices a signal that has arrived during the stop.
+        drained.now_or_never();
+    }
+    Ok(if app.lifecycle.draining.is_cancelled() { Ended::Stopped } else { Ended::Rejoin })
 }
 
 /// Waits for SIGTERM or SIGINT (Ctrl-C).

@@ -76,9 +76,7 @@ fn common(sources: &[(NodeId, SeqSet)], targets: &[NodeId]) -> SeqSet {
 
 /// Returns a sentence about a node.
 fn problem(app: &App, node: NodeId, why: &str) -> String {
-    let known =
-        if node == app.node { Some(app.config.own.name.clone()) } else { app.seen.borrow().names.get(&node).cloned() };
-    format!("node {}: {why}", known.unwrap_or_else(|| node.short()))
+    format!("node {}: {why}", app.seen.borrow().called(node))
 }
 
 /// Why a step of a backup or a restore has failed.

@@ -69,6 +69,8 @@ pub struct Config {
     pub stop_timeout: Duration,
     /// This node's failure domain; empty if there is only one.
     pub zone: String,
+    /// How this start treats an earlier request to leave.
+    pub after_leave: AfterLeave,
     /// This node's share of the data, relative to other nodes.
     pub weight: u8,
     /// Enabled mechanisms. Only the simulator disables any.
@@ -95,6 +97,17 @@ impl Default for Mechanisms {
     fn default() -> Self {
         Self { push: true, repair: true, standins: true, handover: true }
     }
+}
+
+/// How a start treats an earlier request to leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AfterLeave {
+    /// A leaving node goes on, and a node that has left joins again.
+    Resume,
+    /// A leaving node goes on, and a node that has left runs without joining.
+    StayOut,
+    /// Both are members again.
+    Rejoin,
 }
 
 impl Default for Config {
@@ -135,6 +148,7 @@ impl Default for Config {
             scrub_period: Duration::from_secs(14 * 86_400),
             stop_timeout: Duration::from_secs(30),
             zone: String::new(),
+            after_leave: AfterLeave::Resume,
             weight: 1,
             mechanisms: Mechanisms::default(),
             versions: Versions::PRESENT,

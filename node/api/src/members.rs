@@ -52,7 +52,7 @@ impl NamedMember {
 
 /// The route that declares another member lost.
 pub const FORGET_PATH: &str = "/logmesh/v1/forget";
-/// The route that makes the node leave the mesh.
+/// The route that makes the node leave the mesh (POST), or join it again (DELETE).
 pub const LEAVE_PATH: &str = "/logmesh/v1/leave";
 /// The length of a short id.
 pub const SHORT_ID_CHARS: usize = 8;

@@ -73,6 +73,8 @@ pub struct Status {
     pub store: Store,
     /// The results of repair since the start of the node.
     pub repair: Repair,
+    /// Sentences about what the node cannot learn from Kubernetes, or does not do on its word.
+    pub kubernetes_problems: Vec<String>,
     /// The background jobs of the node, by name.
     pub jobs: Vec<Job>,
 }

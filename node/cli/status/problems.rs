@@ -13,6 +13,7 @@ pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
     let mut problems = own_problems(mesh);
     problems.extend(mesh.jobs.iter().filter_map(super::jobs::problem));
     problems.extend(mesh.collect.iter().flat_map(shared::collection).map(|problem| printable(&problem)));
+    problems.extend(mesh.kubernetes_problems.iter().map(|problem| printable(problem)));
     problems.extend(super::balance::problem(mesh));
     problems.extend(mesh.archive.iter().flat_map(|archive| &archive.problems).map(|problem| printable(problem)));
     problems.extend(super::rules::problems(mesh));
@@ -64,7 +65,8 @@ pub(super) fn is_only_copying(mesh: &Mesh) -> bool {
 fn own_problems(mesh: &Mesh) -> Vec<String> {
     let mut problems = Vec::new();
     match mesh.state {
-        NodeState::Left => problems.push("this node has left the mesh; stop it".to_owned()),
+        NodeState::Left => problems
+            .push("this node has left the mesh; stop it, or let it join again with `logmesh leave --undo`".to_owned()),
         NodeState::Leaving => {
             problems.push("this node is leaving the mesh; stop it when its state is `left`".to_owned())
         }

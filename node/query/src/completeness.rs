@@ -1,6 +1,7 @@
 //! The completeness of an answer that needs several scans, and callers that accept only complete answers.
 
 use logmesh_protocol::query::Completeness;
+use logmesh_runtime::announce::Seen;
 
 use super::error::QueryError;
 
@@ -9,10 +10,17 @@ pub fn require_complete(completeness: &Completeness) -> Result<(), QueryError> {
     if completeness.complete { Ok(()) } else { Err(QueryError::Incomplete(completeness.warnings())) }
 }
 
+/// Adds the names of the nodes whose records may be missing.
+pub(crate) fn name_missing(completeness: &mut Completeness, seen: &Seen) {
+    let nodes = completeness.missing.iter().map(|missing| missing.node);
+    completeness.names = nodes.filter_map(|node| Some((node, seen.name(node)?.clone()))).collect();
+}
+
 /// Adds the completeness of one scan to that of an answer that needs several. Each node stays listed once.
 pub fn combine(all: &mut Completeness, part: Completeness) {
     all.complete &= part.complete;
     all.notices.extend(part.notices);
+    all.names.extend(part.names);
     part.forwarded.into_iter().for_each(|forwarded| all.forwarded.get_or_insert_default().add(forwarded));
     part.archive.into_iter().for_each(|missing| all.note_archive(missing));
     all.unjoined = all.unjoined.take().or(part.unjoined);

@@ -2,6 +2,7 @@
 //! results.
 
 mod inventory;
+mod settling;
 mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
+use self::settling::Settling;
 use self::steps::{Accepted, Steps, Watch};
 use super::admit::{Admission, Admitted, NoMemory};
 use super::archived::Rest;
@@ -116,19 +118,19 @@ impl Coordinator {
         }
         let behind = self.await_archive(work.range()).await;
         let locked_out = self.locked_out().await?;
-        let (mut query, _) = Query::new(work.range(), self.settings.current().copies, self.peers().await?);
-        if scope.reading.is_gathered {
-            query.gather();
-        }
-        query.skip(&scope.pacing.skipped);
-        scope.reading.sources.iter().for_each(|sources| query.prefer(sources.lock().clone()));
-        let mut step = self.pacer.with(|speeds, now| query.relieve(scope.moves(&work), speeds, now));
+        let ((mut query, mut step), mut settling) = (self.begin(scope, &work).await?, Settling::new());
         let (mut results, mut last_orders) = (ScanResults::default(), BTreeMap::new());
         loop {
             let began = Instant::now();
             step = match step {
                 Step::Survey { nodes, except } => {
-                    let step = steps.survey(&mut query, nodes, except).await;
+                    let mut step = steps.survey(&mut query, nodes, except, &mut settling.tables).await;
+                    if let Step::Scan(_) = step
+                        && let Some(pause) = settling.pause(query.table())
+                    {
+                        sleep(pause).await;
+                        (query, step) = self.begin(scope, &work).await?;
+                    }
                     results.explanation.seconds.survey += began.elapsed().as_secs_f64();
                     step
                 }
@@ -165,6 +167,17 @@ impl Coordinator {
                 }
             };
         }
+    }
+
+    async fn begin(&self, scope: &Scope, work: &Work) -> Result<(Query, Step), QueryError> {
+        let (mut query, _) = Query::new(work.range(), self.settings.current().copies, self.peers().await?);
+        if scope.reading.is_gathered {
+            query.gather();
+        }
+        query.skip(&scope.pacing.skipped);
+        scope.reading.sources.iter().for_each(|sources| query.prefer(sources.lock().clone()));
+        let step = self.pacer.with(|speeds, now| query.relieve(scope.moves(work), speeds, now));
+        Ok((query, step))
     }
 
     /// Returns the nodes that may accept records although the member table excuses them.

@@ -134,7 +134,7 @@ impl QueryService {
         let seen = self.coordinator.seen.borrow();
         let mut live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node);
         if let Some(node) = live.find(|node| seen.version_with(*node).is_some_and(|version| version < 6)) {
-            let node = node.short();
+            let node = seen.called(node);
             return Err(QueryError::invalid(format!(
                 "node {node} runs a release that cannot export; upgrade it first"
             )));

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::admit::Admitted;
-use super::completeness::combine;
+use super::completeness::{combine, name_missing};
 use super::coordinate::{Coordinator, ScanResults};
 use super::error::QueryError;
 use super::horizon::Horizon;
@@ -169,6 +169,7 @@ impl QueryService {
         let mut results = results?;
         self.limiter.readers(&scope.tenants).check_scanned(results.bytes)?;
         combine(&mut results.completeness, of_forwarders);
+        name_missing(&mut results.completeness, &self.coordinator.seen.borrow());
         results.completeness.notices.extend(self.policies.retention().warnings(&scope.tenants, range));
         if let Join::Unanswered(_) | Join::Refused(_) = join {
             results.completeness.note_unjoined(join.unready().unwrap_or_default());

@@ -186,6 +186,7 @@ impl Coordinator {
         });
         away.await.unwrap_or_default().into_iter().for_each(|(node, reason)| note(node, reason));
         self.locked_out().await.unwrap_or_default().note_in(&mut completeness);
+        crate::completeness::name_missing(&mut completeness, &self.seen.borrow());
         completeness
     }
 }

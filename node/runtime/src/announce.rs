@@ -18,6 +18,7 @@ use logmesh_protocol::version::Versions;
 use tracing::warn;
 
 use crate::config::{MeshWide, show_mesh_setting};
+use crate::facts;
 
 /// Publishes the state machine's announcements by gossip.
 pub struct Announcer {
@@ -64,6 +65,8 @@ pub struct Seen {
     pub facts: BTreeMap<NodeId, Arc<BTreeMap<String, String>>>,
     /// The names of the nodes, including those that gossip no longer lists because they are away.
     pub names: BTreeMap<NodeId, String>,
+    /// This node and its name.
+    pub own: Option<(NodeId, String)>,
     /// The node that last ran at each address. Kept for as long as its name.
     pub last_at: BTreeMap<SocketAddr, NodeId>,
     /// The mesh-wide settings with which those of the nodes were compared.
@@ -108,11 +111,17 @@ impl fmt::Display for PeerRefusal {
 
 impl Seen {
     /// Adds the names and addresses that were known before. If these are more than `NAMES_MAX`, forgets those that
-    /// gossip no longer lists.
+    /// gossip no longer lists and no peer repeats.
     pub fn remembering(mut self, before: &Seen) -> Self {
+        self.own.clone_from(&before.own);
         if before.names.len() <= NAMES_MAX {
             for (node, name) in &before.names {
                 self.names.entry(*node).or_insert_with(|| name.clone());
+            }
+        }
+        for (peer, told) in &self.facts {
+            if before.names.len() > NAMES_MAX || before.facts.get(peer).is_none_or(|old| !Arc::ptr_eq(old, told)) {
+                facts::names(told).for_each(|(node, name)| _ = self.names.entry(node).or_insert(name));
             }
         }
         self.last_at.clone_from(&before.last_at);
@@ -128,6 +137,19 @@ impl Seen {
             }
         }
         self
+    }
+
+    /// Returns the name of any node, including this one.
+    pub fn name(&self, node: NodeId) -> Option<&String> {
+        self.own.iter().find(|(own, _)| *own == node).map(|(_, name)| name).or(self.names.get(&node))
+    }
+
+    /// Returns how a message refers to a node: by its name, with the end of its id if another node has had that name.
+    pub fn called(&self, node: NodeId) -> String {
+        let Some(name) = self.name(node) else { return node.short() };
+        let mut all = self.names.iter().chain(self.own.iter().map(|(own, name)| (own, name)));
+        let is_shared = all.any(|(other, theirs)| *other != node && theirs == name);
+        if is_shared { format!("{name} ({})", node.short()) } else { name.clone() }
     }
 
     /// Returns the message version to use with a peer; none if the peer is refused or unknown.

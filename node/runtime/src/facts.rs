@@ -34,7 +34,27 @@ pub fn encode_tenants(names: &[String]) -> String {
 
 /// Returns the members that a node finds away, with their names. Returns `None` if it does not tell.
 pub fn absent(facts: &Facts) -> Option<BTreeMap<NodeId, String>> {
-    let names: Facts = serde_json::from_str(facts.get(ABSENT)?).ok()?;
+    decode_names(facts.get(ABSENT)?)
+}
+
+/// Returns the names that a node repeats for nodes that do not run.
+pub fn names(facts: &Facts) -> impl Iterator<Item = (NodeId, String)> {
+    let lists = [ABSENT, FORMER].into_iter().filter_map(|key| decode_names(facts.get(key)?));
+    lists.flatten().filter(|(_, name)| !name.is_empty())
+}
+
+/// Returns the value of [`FORMER`], with as many of the first `nodes` as fit.
+pub fn encode_former(nodes: impl Iterator<Item = (NodeId, String)>) -> String {
+    let mut bytes = "{}".len();
+    let fitting = nodes.map(|(node, name)| (node.to_string(), name)).take_while(|(node, name)| {
+        bytes += node.len() + name.len() + r#""":"","#.len();
+        bytes <= FORMER_BYTES_MAX
+    });
+    serde_json::json!(fitting.collect::<Facts>()).to_string()
+}
+
+fn decode_names(text: &str) -> Option<BTreeMap<NodeId, String>> {
+    let names: Facts = serde_json::from_str(text).ok()?;
     Some(names.into_iter().filter_map(|(node, name)| Some((node.parse().ok()?, name))).collect())
 }
 
@@ -52,9 +72,15 @@ pub const FAILING_RECEIVERS: &str = "failing_receivers";
 pub const TENANTS: &str = "tenants";
 /// The fact with the members that are away. Gossip forgets them, but a node that replaces one must find it before it joins.
 pub const ABSENT: &str = "absent";
+/// The fact with the names of members and former members that do not run, for nodes that have never met them.
+pub const FORMER: &str = "former";
+/// The fact of a member that has not yet seen all copies of its segments after the loss of another.
+pub const REPAIRING: &str = "repairing";
 /// The fact that [`erases_texts`] asks for.
 pub const ERASES_TEXTS: &str = "erases_texts";
 /// Maximum size of [`TENANTS`]. Further tenants are left out.
 const TENANTS_BYTES_MAX: usize = 1 << 10;
 /// Maximum size of [`ABSENT`], which is enough for about 30 members.
 const ABSENT_BYTES_MAX: usize = 2 << 10;
+/// Maximum size of [`FORMER`], which is enough for about 100 nodes.
+const FORMER_BYTES_MAX: usize = 8 << 10;

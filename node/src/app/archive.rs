@@ -45,7 +45,7 @@ impl App {
             _ => None,
         };
         let older = status.older_member.map(|node| {
-            let name = self.seen.borrow().names.get(&node).cloned().unwrap_or_else(|| node.short());
+            let name = self.seen.borrow().called(node);
             format!("{name} runs an older release, whose answers lack the archived hours without saying so; upgrade it")
         });
         let lost = self.archive.as_ref().and_then(|archive| archive.losses.problem());

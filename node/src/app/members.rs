@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use logmesh_api::rules::Drops;
 use logmesh_api::status::{Disk, DiskState, Member, MemberState, Usage};
 use logmesh_protocol::placement;
-use logmesh_protocol::replica::{self, MemberStatus};
+use logmesh_protocol::replica::{self, Input, MemberStatus};
 use logmesh_runtime::facts;
+use logmesh_runtime::mesh::NodeState;
 
 use super::App;
 
@@ -57,6 +58,24 @@ impl App {
         Some(rows.collect())
     }
 
+    /// Begins to leave the mesh. Returns false if no other member can take the data, and `None` if the state machine has
+    /// stopped.
+    pub(crate) async fn leave(&self) -> Option<bool> {
+        let (own, places) = (self.node, self.mesh.ask(|replica, _| replica.members_table().placed()).await?);
+        if !places.iter().any(|place| place.node != own && place.weight > 0) {
+            return Some(false);
+        }
+        self.state.send_if_modified(|state| {
+            let running = *state == NodeState::Running;
+            if running {
+                *state = NodeState::Leaving;
+            }
+            running
+        });
+        self.mesh.tell(Input::Leave).await;
+        Some(true)
+    }
+
     /// Returns the state of this node's disk.
     pub(crate) fn disk(&self) -> Disk {
         let disk = self.store.disk();
@@ -72,9 +91,9 @@ impl App {
 fn member_state(member: &MemberStatus) -> MemberState {
     match (member.state, member.live) {
         (replica::MemberState::Departed | replica::MemberState::Left, _) => MemberState::Departed,
-        (replica::MemberState::Leaving, _) => MemberState::Leaving,
+        (replica::MemberState::Leaving, true) => MemberState::Leaving,
         (replica::MemberState::Joined, true) => MemberState::Live,
-        (replica::MemberState::Joined, false) => MemberState::Away,
+        (replica::MemberState::Joined | replica::MemberState::Leaving, false) => MemberState::Away,
     }
 }
 

@@ -7,7 +7,7 @@ use logmesh_protocol::replica::{ClassError, ClassStatus, Replica, confirmation_k
 use logmesh_protocol::retention::{DEFAULT_NAME, Definitions, used_key};
 use logmesh_protocol::segment::Class;
 use logmesh_query::baselines;
-use logmesh_runtime::announce::knows_mesh_settings;
+use logmesh_runtime::announce::{Seen, knows_mesh_settings};
 use logmesh_runtime::config::read_mesh_setting;
 use logmesh_runtime::limits::Values;
 use logmesh_runtime::policies::PolicyError;
@@ -150,7 +150,7 @@ fn check_releases(app: &App) -> Result<(), ChangeError> {
     };
     Err(ChangeError::Conflict(format!(
         "node {} runs an older release, which refuses changed settings; upgrade it first",
-        node.short()
+        seen.called(*node)
     )))
 }
 
@@ -158,16 +158,26 @@ fn check_releases(app: &App) -> Result<(), ChangeError> {
 async fn write_class(app: &App, name: &str, value: Option<&str>) -> Result<(), ChangeError> {
     let invalid = || ChangeError::Invalid(format!("the terms of the class {name} cannot be read"));
     let (name, wanted) = (name.to_owned(), value.map(|text| parse_terms(text).ok_or_else(invalid)).transpose()?);
+    let seen = app.seen.borrow().clone();
     let row = move |replica: &Replica, _| {
         let known = Definitions::of(replica.policies()).named(&name).map(|definition| definition.wanted);
         let Some(terms) = wanted.or(known) else { return Ok(None) };
         let row = replica.define_class(&name, terms).map_err(|error| match error {
-            ClassError::OlderMember(_) | ClassError::NoArchive(_) => ChangeError::Conflict(error.to_string()),
+            ClassError::OlderMember(_) | ClassError::NoArchive(_) => ChangeError::Conflict(describe(error, &seen)),
             ClassError::TooMany | ClassError::Limit(_) => ChangeError::Invalid(error.to_string()),
         })?;
         Ok::<_, ChangeError>(if wanted.is_some() { Some(row) } else { replica.policies().remove(&row.key) })
     };
     app.policies.change(row).await
+}
+
+fn describe(error: ClassError, seen: &Seen) -> String {
+    match error {
+        ClassError::OlderMember(node) | ClassError::NoArchive(node) => {
+            error.to_string().replace(&node.short(), &seen.called(node))
+        }
+        ClassError::TooMany | ClassError::Limit(_) => error.to_string(),
+    }
 }
 
 /// Confirms a class, or withdraws its confirmation.
@@ -176,7 +186,8 @@ async fn write_confirmation(app: &App, name: &str, confirms: bool) -> Result<(),
     if !confirms {
         return Ok(app.policies.remove(&confirmation_key(class)).await?);
     }
-    let refused = |error: ClassError| ChangeError::Invalid(error.to_string());
+    let seen = app.seen.borrow().clone();
+    let refused = move |error: ClassError| ChangeError::Invalid(describe(error, &seen));
     app.policies.change(move |replica, _| replica.confirm_class(class).map(Some).map_err(refused)).await
 }
 

@@ -102,21 +102,23 @@ pub(super) async fn forget(State(app): State<SharedApp>, uri: Uri) -> Result<Jso
 
 /// `POST /logmesh/v1/leave`
 pub(super) async fn leave(State(app): State<SharedApp>) -> Result<Json<Leaving>, Refused> {
-    let members = app.members().await.ok_or_else(stopping)?;
-    let stays = |member: &Member| !matches!(member.state, MemberState::Departed | MemberState::Leaving);
-    if !members.iter().any(|member| !member.own && member.weight > 0 && stays(member)) {
+    if !app.leave().await.ok_or_else(stopping)? {
         let message = "no other node can take the logs of this one; add a node first, or only stop this one";
         return Err(Refused::new(StatusCode::CONFLICT, message));
     }
-    app.state.send_if_modified(|state| {
-        let running = *state == NodeState::Running;
-        if running {
-            *state = NodeState::Leaving;
-        }
-        running
-    });
-    app.mesh.tell(Input::Leave).await;
     Ok(Json(Leaving { state: shown::NodeState::Leaving }))
+}
+
+/// `DELETE /logmesh/v1/leave`
+pub(super) async fn rejoin(State(app): State<SharedApp>) -> Result<Json<Leaving>, Refused> {
+    if *app.state.borrow() != NodeState::Left {
+        return Err(Refused::new(
+            StatusCode::CONFLICT,
+            "this node has not left the mesh; if it is leaving, wait until it has",
+        ));
+    }
+    app.lifecycle.rejoin.cancel();
+    Ok(Json(Leaving { state: shown::NodeState::Running }))
 }
 
 impl App {
@@ -128,17 +130,22 @@ impl App {
         if self.mesh.ledgers.is_starting() {
             return Some("loading the list of stored logs".to_owned());
         }
-        match *self.state.borrow() {
-            NodeState::Left => Some("this node has left the mesh; stop it".to_owned()),
-            NodeState::Running | NodeState::Leaving | NodeState::Stopping => self.join.borrow().unready(),
+        // A pod that is never ready would block every rollout.
+        if *self.state.borrow() == NodeState::Left && self.config.kubernetes_api().is_none() {
+            return Some("this node has left the mesh; stop it".to_owned());
         }
+        if self.lifecycle.draining.is_cancelled() {
+            return Some("this node is stopping".to_owned());
+        }
+        let is_cold = !self.lifecycle.warm.is_cancelled();
+        self.join.borrow().unready().or_else(|| is_cold.then(|| "waiting for the other members".to_owned()))
     }
 
     /// Returns the member with this name, short id or id.
     async fn find_member(&self, wanted: &str) -> Result<NodeId, Refused> {
         let seen = self.seen.borrow().clone();
         let members = self.mesh.ask(move |replica, _| Members::of(replica, &seen)).await.ok_or_else(stopping)?;
-        members.with_name(self.node, &self.config.own.name).find(wanted).map_err(|error| {
+        members.find(wanted).map_err(|error| {
             let status = match error {
                 NotFound::Unknown { .. } | NotFound::Departed { .. } => StatusCode::NOT_FOUND,
                 NotFound::Ambiguous { .. } => StatusCode::CONFLICT,

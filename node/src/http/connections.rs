@@ -18,8 +18,9 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
+use axum::http::header::CONNECTION;
 use axum::http::request::Parts;
-use axum::http::{Method, Request, StatusCode, Version};
+use axum::http::{HeaderValue, Method, Request, StatusCode, Version};
 use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
 use hyper::body::Incoming;
@@ -60,6 +61,8 @@ pub(crate) struct Server {
     pub(crate) connections_max: usize,
     /// Counts the idle connections that are closed to make room for new ones.
     pub(crate) closed: Counter,
+    /// Tells clients to connect elsewhere for their next requests.
+    pub(crate) draining: CancellationToken,
     pub(crate) end: CancellationToken,
 }
 
@@ -71,11 +74,12 @@ impl Server {
         let idle = Arc::new(Idle::new(self.closed.clone()));
         let mut tasks = JoinSet::new();
         while let Some((client, peer)) = self.end.run_until_cancelled(accept(&listener.socket, &places, &idle)).await {
-            let (router, ending) = (self.router.clone(), self.end.clone());
+            let (router, ending, draining) = (self.router.clone(), self.end.clone(), self.draining.clone());
             let (idle, tls) = (idle.clone(), listener.tls.clone());
             // The connection counts as idle only once its task runs. Otherwise the next one could replace it unread.
             tasks.spawn(async move {
-                Connection { router, peer, activity: Activity::new(idle), ending, defect: None }.run(client, tls).await;
+                let (activity, used) = (Activity::new(idle), CancellationToken::new());
+                Connection { router, peer, activity, ending, draining, used, defect: None }.run(client, tls).await;
             });
             while tasks.try_join_next().is_some() {}
         }
@@ -128,6 +132,9 @@ struct Connection {
     peer: SocketAddr,
     activity: Arc<Activity>,
     ending: CancellationToken,
+    draining: CancellationToken,
+    /// Cancelled at the first request. A client that gets a GOAWAY before it may give up.
+    used: CancellationToken,
     /// The reason why this connection may only use [`PROBES`].
     defect: Option<&'static str>,
 }
@@ -207,6 +214,7 @@ impl Connection {
         tokio::select! {
             outcome = served.as_mut() => return outcome,
             () = self.ending.cancelled() => {}
+            _ = futures::future::join(self.draining.cancelled(), self.used.cancelled()) => {}
             () = self.activity.expired() => {}
         }
         served.as_mut().graceful_shutdown();
@@ -224,11 +232,15 @@ impl Connection {
         // This fails if the connection is already being closed. The client then gets no answer and may send the request
         // again.
         let busy = self.activity.begin().ok_or(ErrorKind::ConnectionAborted)?;
+        self.used.cancel();
         let is_http2 = request.version() == Version::HTTP_2;
         request.extensions_mut().insert(ConnectInfo(self.peer));
         request.extensions_mut().insert(Arc::downgrade(&busy));
         let request = request.map(|body| Arriving::new(body, Arc::downgrade(&busy)));
-        let Ok(response) = TowerToHyperService::new(self.router).call(request).await;
+        let Ok(mut response) = TowerToHyperService::new(self.router).call(request).await;
+        if self.draining.is_cancelled() && !is_http2 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         let response = hold(response, busy.clone());
         Ok(if is_http2 { response.map(|body| Body::new(Watched::new(body, busy))) } else { response })
     }

@@ -1,6 +1,6 @@
 //! Finds members by the names and ids that operators use.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::Replica;
@@ -11,33 +11,36 @@ use thiserror::Error;
 pub(crate) struct Members {
     /// The names of all members, and of nodes that were given up. A name is empty if it is unknown.
     names: BTreeMap<NodeId, String>,
-    departed: Vec<NodeId>,
+    running: BTreeSet<NodeId>,
+    departed: BTreeMap<NodeId, String>,
 }
 
 impl Members {
     /// Returns the members that `replica` knows, with the names that their nodes have announced.
     pub(crate) fn of(replica: &Replica, seen: &Seen) -> Self {
         let (members, departed): (Vec<_>, Vec<_>) = replica.members_table().rows().partition(|row| row.is_expected());
-        let name_of = |node: &NodeId| seen.names.get(node).cloned().unwrap_or_default();
+        let name_of = |node: &NodeId| seen.name(*node).cloned().unwrap_or_default();
+        let live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node);
         Self {
+            running: live.chain([replica.id()]).collect(),
             names: members.into_iter().map(|member| (member.node, name_of(&member.node))).collect(),
-            departed: departed.into_iter().map(|member| member.node).collect(),
+            departed: departed.into_iter().map(|member| (member.node, name_of(&member.node))).collect(),
         }
     }
 
-    /// Sets the name of a member. Needed for this node itself, because gossip contains only the names of the others.
-    pub(crate) fn with_name(mut self, node: NodeId, name: &str) -> Self {
-        self.names.insert(node, name.to_owned());
-        self
-    }
-
-    /// Returns the only member with this name, short id or id.
+    /// Returns the only member with this name, short id or id. Of several, returns the only one that is away.
     pub(crate) fn find(&self, wanted: &str) -> Result<NodeId, NotFound> {
         let has_id = |node: &NodeId| node.short() == wanted || node.to_string() == wanted;
-        let found: Vec<_> = self.names.iter().filter(|(node, name)| *name == wanted || has_id(node)).collect();
+        let is_called = |(node, name): &(&NodeId, &String)| *name == wanted || has_id(node);
+        let mut found: Vec<_> = self.names.iter().filter(is_called).collect();
+        if found.iter().any(|(node, _)| !self.running.contains(node)) {
+            found.retain(|(node, _)| !self.running.contains(node));
+        }
         match found[..] {
             [(node, _)] => Ok(*node),
-            [] if self.departed.iter().any(has_id) => Err(NotFound::Departed { wanted: wanted.to_owned() }),
+            [] if self.departed.iter().any(|row| is_called(&row)) => {
+                Err(NotFound::Departed { wanted: wanted.to_owned() })
+            }
             [] => Err(NotFound::Unknown { wanted: wanted.to_owned(), members: list(self.names.iter()) }),
             _ => Err(NotFound::Ambiguous { wanted: wanted.to_owned(), members: list(found.into_iter()) }),
         }
@@ -58,7 +61,7 @@ pub(crate) enum NotFound {
     /// The node is no longer a member.
     #[error("{wanted} is no longer a member; there is nothing left to do")]
     Departed {
-        /// The id.
+        /// The name or id.
         wanted: String,
     },
     /// Several members have this name.
@@ -90,7 +93,7 @@ mod tests {
     fn members_are_found_by_name_or_id_and_doubts_are_explained() {
         let node = |byte| NodeId::from_bytes([byte; 32]);
         let names = [(1, "a"), (2, "b"), (3, "b"), (4, "")].map(|(id, name)| (node(id), name.into())).into();
-        let members = Members { names, departed: vec![node(5)] };
+        let mut members = Members { names, running: BTreeSet::new(), departed: [(node(5), "e".into())].into() };
         for wanted in ["a", &node(1).short(), &node(1).to_string()] {
             assert_eq!(members.find(wanted), Ok(node(1)));
         }
@@ -99,6 +102,8 @@ mod tests {
         let unknown = members.find("c").unwrap_err().to_string();
         assert!(unknown.contains(&format!("a ({})", node(1).short())), "{unknown}");
         assert!(matches!(members.find(&node(5).short()), Err(NotFound::Departed { .. })));
-        assert!(members.with_name(node(2), "d").find("b").is_ok());
+        assert!(matches!(members.find("e"), Err(NotFound::Departed { .. })));
+        members.running.insert(node(2));
+        assert_eq!(members.find("b"), Ok(node(3)));
     }
 }

@@ -10,7 +10,8 @@ pub(super) fn fields(completeness: &Completeness) -> Map<String, Value> {
     let unjoined = completeness.unjoined.iter().map(|message| json!({ "reason": "unjoined", "message": message }));
     let archive = completeness.archive.iter();
     let archive = archive.map(|it| json!({ "reason": "archive", "object": it.object, "message": it.message }));
-    let missing: Vec<Value> = unjoined.chain(completeness.missing.iter().map(to_json)).chain(archive).collect();
+    let missing: Vec<Value> =
+        unjoined.chain(completeness.missing.iter().map(|it| to_json(completeness, it))).chain(archive).collect();
     let late = completeness.forwarded.iter().flat_map(|forwarded| &forwarded.named);
     let late = late.map(|(host, (_, until))| json!({ "host": host, "included_until": until.map(rfc3339) })).collect();
     let warnings = completeness.warnings().into_iter().map(Value::from).collect();
@@ -26,7 +27,7 @@ pub(super) fn fields_text(completeness: &Completeness) -> String {
     fields(completeness).iter().map(|(name, value)| format!(",\"{name}\":{value}")).collect()
 }
 
-fn to_json(missing: &MissingFrom) -> Value {
+fn to_json(completeness: &Completeness, missing: &MissingFrom) -> Value {
     let (reason, since) = match missing.reason {
         Reason::Away { since } => ("away", since),
         Reason::Silent => ("silent", None),
@@ -42,6 +43,6 @@ fn to_json(missing: &MissingFrom) -> Value {
         "away_since": since.map(rfc3339),
         "included_until": missing.included_until.map(rfc3339),
         "at_least_batches": missing.at_least_batches,
-        "message": missing.to_string(),
+        "message": completeness.warning(missing),
     })
 }

@@ -199,7 +199,7 @@ fn administration() -> Routes {
         ("/logmesh/v1/undo", post(changes::undo)),
         ("/logmesh/v1/deletions/erase", post(delete::erasure::erase)),
         ("/logmesh/v1/forget", post(admin::forget)),
-        ("/logmesh/v1/leave", post(admin::leave)),
+        ("/logmesh/v1/leave", post(admin::leave).delete(admin::rejoin)),
         (INVENTORY_PATH, get(transfer::inventory)),
         (SNAPSHOT_PATH, get(transfer::snapshot)),
         (EXTENTS_PATH, post(transfer::extents)),

@@ -85,6 +85,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         segments,
         store: store(&app.store.stats()),
         repair: repair(&repair_status),
+        kubernetes_problems: app.lifecycle.problems.lock().values().flatten().cloned().collect(),
         jobs: jobs(app),
     };
     Some(if grant.covers_all() { status } else { without_volume(status) })

@@ -289,6 +289,7 @@ impl Session<'_> {
             missing,
             unjoined,
             archive,
+            names: self.last_query.0.names.clone().into_iter().chain(not_followed.names).collect(),
             ..Completeness::default()
         });
     }

@@ -26,6 +26,7 @@ use super::background::Inputs;
 use super::join::JoinWatcher;
 use super::machine::{Machine, Outside};
 use super::network::Network;
+use crate::app::lifecycle::Lifecycle;
 use crate::app::transfers::Transfers;
 use crate::app::{App, SharedApp};
 use crate::auth::{Auth, Oidc, Token, TokenFiles};
@@ -67,7 +68,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let Machine { mesh, stopped, state, deleted, feed, policies } =
         Machine::start(&jobs, replica, clock, outside, config.own.group_wait);
     let Network { net, incoming, gossip, .. } = network;
-    let (seen_sender, seen) = watch::channel(Arc::new(seen));
+    let ((seen_sender, seen), (join, joined)) = (watch::channel(Arc::new(seen)), watch::channel(Join::Looking));
     mesh.set_relay(super::relay::sender(net.clone(), seen.clone()));
     let settings = Arc::new(SharedSettings::new(settings, (store.clone(), gossip.clone(), mesh.clone())));
     let limiter = Arc::new(Limiter::new(&config, policies.watch(), metrics.clone()));
@@ -89,7 +90,6 @@ pub(super) fn assemble(components: Components) -> Assembled {
         silent_after: config.query.silent_after,
         pacer: Pacer::new(config.query.extra_scans_percent),
     };
-    let (join, joined) = watch::channel(Join::Looking);
     let first_join = seen.borrow().names.is_empty().then(|| joined.clone());
     let intake =
         Intake::new(&config, (&mesh, &store, &limiter), (&settings, &policies), (&state, first_join), &metrics);
@@ -121,6 +121,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
         policies,
         settings,
         state,
+        lifecycle: Lifecycle::default(),
         net,
         gossip,
         deleted,

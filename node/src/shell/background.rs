@@ -10,7 +10,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::join::JoinWatcher;
-use super::{alerts, archive, contacts, events, facts, forwarders, quotes, retention, tasks, usage, watchdog};
+use super::{
+    alerts, archive, contacts, drain, events, facts, forwarders, kubernetes, quotes, retention, tasks, usage, watchdog,
+};
 use crate::app::SharedApp;
 
 /// What only one job may own, or only jobs need.
@@ -49,7 +51,8 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     if app.forwarding.is_none() {
         jobs.spawn("contacts", app.clone(), |app| contacts::keep(app).boxed());
         jobs.spawn("facts", app.clone(), |app| facts::announce(app).boxed());
-        events::start(app);
+        kubernetes::start(app, events::start(app));
         super::cluster_events::start(app);
     }
+    drain::after_start(app);
 }

@@ -1,7 +1,7 @@
 //! The reasons why a node does not start or cannot go on. Each says what an operator can do.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use logmesh_net::IdentityError;
 use logmesh_runtime::tls::TlsError;
@@ -43,7 +43,7 @@ pub enum RunError {
     Listen(#[from] ListenError),
     /// The limit of open files is too low.
     #[error(
-        "this process may open only {limit} files and connections, and a node needs {DESCRIPTORS_MIN}: raise the limit (ulimit -n, or LimitNOFILE= in its systemd unit)"
+        "this process may open only {limit} files and connections, and a node needs {DESCRIPTORS_MIN}: raise the limit (ulimit -n, or LimitNOFILE= in its systemd unit; for a container, nofile in the settings of its runtime)"
     )]
     Descriptors {
         /// The limit.
@@ -62,7 +62,7 @@ pub enum RunError {
     #[error(
         "the node at {address} has the same identity: one of the two data directories is a copy of the other. To make this one a \
          node of its own, which keeps its logs, delete {key} and start it again. If the other node is gone for good, and \
-         this one should take its place, delete {verdict} instead", key = key.display(), verdict = verdict.display()
+         this one should take its place, delete {verdict} instead", key = place(key), verdict = place(verdict)
     )]
     Copied {
         /// Where it runs.
@@ -75,7 +75,7 @@ pub enum RunError {
     /// The node left the mesh before it was stopped.
     #[error(
         "this node has left the mesh. To let it join again, start it with --rejoin; to start an empty node, delete {data}",
-        data = data.display()
+        data = place(data)
     )]
     HasLeft {
         /// The data directory.
@@ -116,4 +116,14 @@ pub enum RunError {
     /// The task of the state machine ended while the node was running.
     #[error("the node stopped because of a bug; the log says more. Start it again: stored records are safe")]
     Died,
+}
+
+/// Returns a path for an advice to delete it. The same path on the host of a container can belong to another node.
+fn place(path: &Path) -> String {
+    let is_contained = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
+        || ["/.dockerenv", "/run/.containerenv"].iter().any(|file| Path::new(file).exists());
+    match is_contained {
+        true => format!("the data that this container has mounted at {} (not that path on the host)", path.display()),
+        false => path.display().to_string(),
+    }
 }

@@ -23,8 +23,8 @@ use self::members::MemberEvents;
 use self::totals::{Total, Totals};
 use crate::app::SharedApp;
 
-/// Starts the job that finds events, and the job that stores them.
-pub(super) fn start(app: &SharedApp) {
+/// Starts the job that finds events, and the job that stores them. Returns the queue for the events of other jobs.
+pub(super) fn start(app: &SharedApp) -> Recorder {
     let (recorder, queue) = Recorder::new(QUEUED_MAX);
     let writer = RecordWriter {
         tenant: EVENTS_TENANT,
@@ -37,8 +37,9 @@ pub(super) fn start(app: &SharedApp) {
         blank: None,
     };
     app.jobs.spawn("event-writer", (writer, queue), |(writer, queue)| writer.run(queue).map(Ok).boxed());
-    let kept = (app.clone(), recorder, Observer::default());
+    let kept = (app.clone(), recorder.clone(), Observer::default());
     app.jobs.spawn("events", kept, |(app, recorder, observer)| record(app, recorder, observer).boxed());
+    recorder
 }
 
 /// Records events from when the node has reached its mesh. `observer` outlives a restart, so no event is repeated.
@@ -76,18 +77,18 @@ struct Observer {
 impl Observer {
     fn of_others(&mut self, app: &SharedApp, members: &[MemberStatus]) -> Vec<OwnRecord> {
         let seen = app.seen.borrow().clone();
-        let name = |node: &NodeId| seen.names.get(node).cloned().unwrap_or_else(|| node.short());
+        let name = |node: &NodeId| seen.called(*node);
         // All nodes see the same changes. Only the first one that can store records reports them.
         let is_reporter = app.store.disk().state == DiskState::Writable
             && !members.iter().any(|member| member.node < app.node && can_record(&seen, member));
         let mut events = Vec::new();
         self.members.begin_look(members);
         for member in members.iter().filter(|member| member.node != app.node) {
-            events.extend(self.members.observe(member, &name(&member.node), is_reporter, Instant::now()));
+            events.extend(self.members.observe(member, || name(&member.node), is_reporter, Instant::now()));
         }
         for (node, why) in seen.refused.iter().filter(|(node, _)| is_reporter && !self.refused.contains_key(node)) {
             let line = format!("refused {}: {why}", name(node));
-            events.push(OwnRecord::new(Level::Warn, "refused", line).with("member", name(node)));
+            events.push(OwnRecord::new(Level::Warn, "refused", line).with("member", members::plain(&name(node))));
         }
         self.refused.clone_from(&seen.refused);
         events

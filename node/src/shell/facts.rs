@@ -1,10 +1,13 @@
 //! Gossips the [facts](logmesh_runtime::facts) that protect operators from mistakes, and the nodes that are [`LockedOut`].
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use logmesh_protocol::replica::Replica;
 use logmesh_query::locked_out::{LOCKED_OUT, LockedOut};
-use logmesh_runtime::facts::{ABSENT, DROPS_NEARLY_ALL, FAILING_RECEIVERS, TENANTS, encode_absent, encode_tenants};
+use logmesh_runtime::facts::{
+    ABSENT, DROPS_NEARLY_ALL, FAILING_RECEIVERS, FORMER, TENANTS, encode_absent, encode_former, encode_tenants,
+};
 use logmesh_runtime::jobs::Outcome;
 use logmesh_runtime::mesh::Join;
 use tokio::time::sleep;
@@ -20,6 +23,7 @@ pub(super) async fn announce(app: &App) -> Outcome {
         set(app, TENANTS, Some(encode_tenants(&app.limiter.active_tenants())));
         set(app, FAILING_RECEIVERS, app.alerts.notifier.fact());
         set(app, ABSENT, absent(app).await);
+        set(app, FORMER, former(app).await);
         let locked_out = LockedOut::at(&app.gossip.undecryptable_sources(), &app.seen.borrow());
         set(app, LOCKED_OUT, locked_out.fact());
         sleep(PAUSE).await;
@@ -40,6 +44,22 @@ async fn absent(app: &App) -> Option<String> {
     app.mesh.ask(list).await?
 }
 
+/// Returns the names of nodes that do not run: first those that answers need, then the latest. Short-lived hosts are left out.
+async fn former(app: &App) -> Option<String> {
+    let (own, seen) = (app.node, app.seen.borrow().clone());
+    if seen.view.peers.range(..own).filter(|(_, peer)| peer.live).count() >= FORMER_TELLERS {
+        return None;
+    }
+    let list = move |replica: &Replica, _| {
+        let is_down = |node| node != own && !seen.view.peers.get(&node).is_some_and(|peer| peer.live);
+        let mut rows =
+            Vec::from_iter(replica.members_table().rows().filter(|row| is_down(row.node) && !row.has_handed_over()));
+        rows.sort_by_key(|row| Reverse((row.is_expected(), row.incarnation)));
+        encode_former(rows.iter().filter_map(|row| Some((row.node, seen.name(row.node)?.clone()))))
+    };
+    app.mesh.ask(list).await
+}
+
 /// Gossips a fact, or withdraws it.
 pub(super) fn set(app: &App, key: &str, value: Option<String>) {
     let Some(value) = value else { return app.gossip.remove_fact(key) };
@@ -48,4 +68,6 @@ pub(super) fn set(app: &App, key: &str, value: Option<String>) {
     }
 }
 
+/// Number of nodes that gossip [`FORMER`]. More than one, because the first may be new.
+const FORMER_TELLERS: usize = 3;
 const PAUSE: Duration = Duration::from_secs(2);

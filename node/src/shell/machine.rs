@@ -77,6 +77,7 @@ impl Machine {
 fn first_state(replica: &Replica) -> NodeState {
     match replica.row().state {
         MemberState::Leaving => NodeState::Leaving,
+        MemberState::Left if replica.stays_out() => NodeState::Left,
         MemberState::Joined | MemberState::Left | MemberState::Departed => NodeState::Running,
     }
 }

@@ -54,7 +54,7 @@ fn decide(wanted: &str, snapshot: &Snapshot) -> Result<String, ReplaceError> {
     };
     members.extend(live.iter().filter_map(named));
     // Silent peers include former members, but also those that have only just failed.
-    if !members.values().any(|member| member.is_called(wanted)) {
+    if !members.values().any(|member| member.is_called(wanted) && !member.is_running) {
         members.extend(silent.iter().filter_map(named));
     }
     match find_lost(wanted, &members.into_values().collect::<Vec<_>>()) {

@@ -29,6 +29,7 @@ pub(super) struct Port {
 pub(super) struct Serving {
     end: CancellationToken,
     job: JoinHandle<()>,
+    finish_max: Duration,
 }
 
 /// Reads the files for TLS. Returns `None` if the API has no TLS.
@@ -55,18 +56,21 @@ impl Port {
     }
 
     pub(super) fn serve(self, app: &SharedApp) -> Serving {
-        self.start(&app.jobs, http::router(app.clone()), app.metrics.connections_closed.clone())
+        let (closed, draining) = (app.metrics.connections_closed.clone(), app.lifecycle.draining.clone());
+        let finish_max = if app.config.own.stop_delay.is_zero() { FINISH_MAX } else { DELAYED_FINISH_MAX };
+        Serving { finish_max, ..self.start(&app.jobs, http::router(app.clone()), closed, draining) }
     }
 
     /// Answers only the probes.
     pub(super) fn serve_standby(self) -> Serving {
-        self.start(&Jobs::default(), http::standby_router(), Counter::default())
+        self.start(&Jobs::default(), http::standby_router(), Counter::default(), CancellationToken::new())
     }
 
-    fn start(self, jobs: &Jobs, router: Router, closed: Counter) -> Serving {
+    fn start(self, jobs: &Jobs, router: Router, closed: Counter, draining: CancellationToken) -> Serving {
         let (end, connections_max) = (CancellationToken::new(), self.connections_max);
-        let server = Server { listener: Some(self.listener), router, connections_max, closed, end: end.clone() };
-        Serving { end, job: jobs.spawn("http", server, |server| server.run().map(Ok).boxed()) }
+        let server =
+            Server { listener: Some(self.listener), router, connections_max, closed, draining, end: end.clone() };
+        Serving { end, finish_max: FINISH_MAX, job: jobs.spawn("http", server, |server| server.run().map(Ok).boxed()) }
     }
 }
 
@@ -78,9 +82,11 @@ impl Serving {
 
     /// Waits for the requests in progress after [`Serving::close`].
     pub(super) async fn finish(self) {
-        let _ = timeout(FINISH_MAX, self.job).await;
+        let _ = timeout(self.finish_max, self.job).await;
     }
 }
 
 /// Maximum time by which requests delay the end of the node.
 const FINISH_MAX: Duration = Duration::from_secs(5);
+/// The same with `node.stop_delay`, whose purpose is that no request fails.
+const DELAYED_FINISH_MAX: Duration = Duration::from_secs(30);

@@ -1,5 +1,6 @@
 //! Starts the parts of a node in order, and stops them in the opposite order.
 
+use logmesh_protocol::config::AfterLeave;
 use logmesh_protocol::id::Boot;
 use logmesh_protocol::replica::Replica;
 use logmesh_runtime::announce::Seen;
@@ -22,7 +23,7 @@ use super::network::Network;
 use super::open::open;
 use super::server::{self, Port, Serving};
 use super::standby::{self, Holder, Turn};
-use super::{RunError, background, forwarding, original, replace};
+use super::{RunError, background, forwarding, kubernetes, original, replace};
 use crate::app::SharedApp;
 use crate::auth::{Oidc, TokenFiles};
 use crate::forwarding::Session;
@@ -59,7 +60,7 @@ impl Running {
     }
 }
 
-/// Starts a node. A node that has left the mesh starts only with `rejoin`. Returns `None` if `stop` ends a standby.
+/// Starts a node. Outside pods, a node that has left starts only with `rejoin`. Returns `None` if `stop` ends a standby.
 pub(super) async fn start(
     mut config: Config,
     rejoin: bool,
@@ -82,9 +83,8 @@ pub(super) async fn start(
     let (store, identity, recovered, contacts, changes) = opened.expect("opening does not panic")?;
     let admin = exposure.apply(&config.own.data).map_err(RunError::AdminToken)?;
     let node = identity.node();
-    if recovered.has_left(node) && !rejoin {
-        return Err(RunError::HasLeft { data: config.own.data });
-    }
+    let after_leave = after_leave(&config, recovered.has_left(node), rejoin)?;
+    let zone = kubernetes::zone::take(&mut config, recovered.row(node).map(|row| row.zone)).await;
     original::refuse_copy(&config.own.data, &identity).await?;
     let session = config.is_forwarder().then(|| Session::open(&config)).transpose()?;
     let boot = Boot::new(Clock::timestamp(), rand::random());
@@ -104,12 +104,13 @@ pub(super) async fn start(
     info!("to search the logs, open {}", port.page_address());
 
     let settings = shared_settings::recovered(&config.mesh, &changes);
-    let mut machine = config.machine();
+    let mut machine = logmesh_protocol::config::Config { after_leave, ..config.machine() };
     settings.apply(&mut machine);
     forwarding::adapt(&config, &mut machine);
     let expects_others = recovered.state.is_empty() || !config.own.seeds.is_empty() || !contacts.names.is_empty();
     let replica = Replica::new(node, boot, machine, recovered, rand::random());
-    let seen = Seen { names: contacts.names, last_at: contacts.last_at, ..Seen::default() };
+    let own = Some((node, config.own.name.clone()));
+    let seen = Seen { names: contacts.names, own, last_at: contacts.last_at, ..Seen::default() };
     let auth = admin.map(|admin| (admin, files, oidc));
     let components = Components {
         node,
@@ -125,7 +126,27 @@ pub(super) async fn start(
         certificates,
         expects_others,
     };
-    Ok(Some(launch(components, session, sockets, port, holder)))
+    let running = launch(components, session, sockets, port, holder);
+    zone.into_iter().for_each(|error| kubernetes::zone::ask_again(&running.app, &error));
+    Ok(Some(running))
+}
+
+/// Decides how this start treats an earlier `logmesh leave`. Kubernetes would restart a container that refuses to start.
+fn after_leave(config: &Config, has_left: bool, rejoin: bool) -> Result<AfterLeave, RunError> {
+    let is_in_pod = config.kubernetes_api().is_some();
+    if is_in_pod && !config.kubernetes.stateful_set.is_empty() {
+        return Ok(AfterLeave::Rejoin);
+    }
+    if rejoin || !has_left {
+        return Ok(AfterLeave::Resume);
+    }
+    if !is_in_pod {
+        return Err(RunError::HasLeft { data: config.own.data.clone() });
+    }
+    warn!(
+        "this node has left the mesh, and passes records to the members; to join again, run `logmesh leave --undo` in its pod"
+    );
+    Ok(AfterLeave::StayOut)
 }
 
 /// Divides the file descriptors, and returns the settings of the store with its part.

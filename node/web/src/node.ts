@@ -253,13 +253,15 @@ export interface Missing {
   batches: number;
 }
 
-/** Replaces the id of the node with its name. */
+/** Replaces the id of the node with its name. The id stays beside a name that two nodes have. */
 export function toMissing(cause: Cause, members: readonly Member[]): Missing {
   const id = cause.node?.slice(-8) ?? "";
-  const name = members.find(({ node }) => node === cause.node)?.name || id;
+  const known = members.find(({ node }) => node === cause.node)?.name;
+  const both = `${known} (${id})`;
+  const name = !known ? id : members.filter(({ name }) => name === known).length > 1 ? both : known;
   return {
     name,
-    text: cause.message.replace(id, () => name),
+    text: cause.message.replace(cause.message.includes(both) ? both : id, () => name),
     awaySince: parseTime(cause.away_since ?? null),
     until: parseTime(cause.included_until ?? null),
     batches: cause.at_least_batches ?? 0,

@@ -9,6 +9,7 @@
 //! | it stops | a member | [`Mark::Stopped`] | after a loss |
 //! | it stops with unconfirmed segments | a member | [`Mark::Unsent`] | for their windows, and after a loss |
 //! | it has weight 0, and leaves at its stop | left | [`Mark::HandedOver`] | never |
+//! | it leaves while a member is away | left | [`Mark::Retired`] | never |
 //! | it stays away after [`Mark::Stopped`] | left | [`Mark::Reserve`] | after a loss |
 //! | repair has restored its copies, or an operator forgets it | left | [`Mark::Retired`] | never |
 //! | it stays away in any other case | departed | [`Mark::GivenUp`] | always |
@@ -52,7 +53,7 @@ pub enum Mark {
         /// The last one. The last window that three bytes can name stands for all later ones.
         last: Window,
     },
-    /// The node was in reserve, and answers no longer need it.
+    /// The node was in reserve or has left while a member was away, and answers no longer need it.
     Retired,
     /// The node has stopped cleanly: other nodes had taken over its data. Has the [losses](MemberTable::losses) at that time.
     /// The marks of later releases decode to this variant too. They differ from the losses, so they excuse nothing.
@@ -79,6 +80,11 @@ impl MemberRow {
     /// Returns whether the node [has left at its stop](Mark::HandedOver).
     pub fn has_handed_over(&self) -> bool {
         matches!((self.state, self.mark), (MemberState::Left, Some(Mark::HandedOver)))
+    }
+
+    /// Returns whether the node has left other than at its stop, so that it may have dropped its data.
+    pub fn has_left(&self) -> bool {
+        self.state == MemberState::Left && !self.has_handed_over()
     }
 
     /// Returns whether the node is [in reserve](Mark::Reserve).

@@ -28,6 +28,9 @@ pub struct Completeness {
     /// How far the records of forwarders have arrived; none if the mesh has no forwarders. It does not affect `complete`.
     #[serde(skip)]
     pub forwarded: Option<Forwarded>,
+    /// The names of the `missing` nodes, as far as they are known.
+    #[serde(skip)]
+    pub names: BTreeMap<NodeId, String>,
 }
 
 /// How far the records of the forwarders that concern an answer have arrived.
@@ -135,12 +138,21 @@ impl Completeness {
         self.missing.push(missing);
     }
 
+    /// Returns the sentence about one node, with its name if that is known.
+    pub fn warning(&self, missing: &MissingFrom) -> String {
+        let (text, id) = (missing.to_string(), missing.node.short());
+        match self.names.get(&missing.node) {
+            Some(name) => text.replacen(&id, &format!("{name} ({id})"), 1),
+            None => text,
+        }
+    }
+
     /// Returns one sentence for each reason why records may be missing. Names at most 100 nodes.
     pub fn warnings(&self) -> Vec<String> {
         let further = self.missing.len().saturating_sub(NAMED_MAX);
         let further =
             (further > 0).then(|| format!("records of {further} more nodes may be missing; see `logmesh status`"));
-        let missing = self.missing.iter().take(NAMED_MAX).map(ToString::to_string).chain(further);
+        let missing = self.missing.iter().take(NAMED_MAX).map(|missing| self.warning(missing)).chain(further);
         let archive = self.archive.iter().map(|missing| missing.message.clone());
         let others = self.forwarded.iter().flat_map(Forwarded::warnings).chain(self.notices.iter().cloned());
         self.unjoined.iter().cloned().chain(missing).chain(archive).chain(others).collect()
@@ -156,6 +168,7 @@ impl Default for Completeness {
             archive: BTreeSet::new(),
             notices: BTreeSet::new(),
             forwarded: None,
+            names: BTreeMap::new(),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Handover: a node that has a segment without being one of its holders offers it to the holders. Such a node is a
 //! stand-in, a former holder, an origin that has released its segments, or a leaving member. It may drop its copy only when all holders are up and have just
-//! confirmed that they have every batch. They read their copies first.
+//! confirmed that they have every batch. They read their copies first. A leaving member does not wait for one holder that
+//! stays away, if two others confirm.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -56,7 +57,9 @@ pub(super) fn judge(
     let lately = if is_leaving { CONFIRMED_TO_LEAVING } else { CONFIRMED_LATELY };
     // A holder that is stopping does not count as up, because it may rely on this node's copy.
     let is_up = |holder: &NodeId| members.is_staying(*holder) && members.keeps(context, *holder, &id);
-    let are_all_up = planted!(DroppedTooEarly) || holders.iter().all(is_up);
+    let may_skip = is_leaving && holders.len() > CONFIRMATIONS_TO_LEAVE_MIN;
+    let skipped = holders.iter().find(|holder| may_skip && members.is_long_away(context, **holder));
+    let are_all_up = planted!(DroppedTooEarly) || holders.iter().all(|holder| is_up(holder) || Some(holder) == skipped);
     let mut are_all_equal = are_all_up;
     for holder in holders.iter().copied().filter(|holder| members.is_live(*holder)) {
         let ago = segment.confirmed_at(members, holder).map(|at| context.ago(at));
@@ -96,6 +99,8 @@ pub(super) fn ask_to_confirm(
     }
 }
 
+/// Number of holders that must confirm a segment if a leaving node skips one. The loss of one disk must not lose records.
+const CONFIRMATIONS_TO_LEAVE_MIN: usize = 2;
 /// How long a released segment is kept after its holders have it. Much longer than a coordinator waits for a survey.
 const LINGER: Duration = Duration::from_secs(10);
 /// How long a holder's confirmation is valid.

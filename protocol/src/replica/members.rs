@@ -14,6 +14,7 @@ use super::context::{Context, Timer};
 use super::exchanges::Exchange;
 use super::interface::Event;
 use super::state::State;
+use crate::config::AfterLeave;
 use crate::id::{Boot, NodeId};
 use crate::member::{self, MemberRow, MemberState, MemberTable};
 use crate::placement::{self, Place, Shed};
@@ -86,10 +87,15 @@ impl Members {
             table.merge([fresh()]);
         }
         let heads = std::mem::take(&mut state.heads).into_iter();
+        let mut mine = state.mine.take().unwrap_or_else(fresh);
+        if mine.state == MemberState::Leaving && config.after_leave == AfterLeave::Rejoin {
+            // A leaving node has dropped nothing.
+            mine.state = MemberState::Joined;
+        }
         Self {
             lost_copies: table.lost_copies(config.copies),
             table,
-            mine: state.mine.take().unwrap_or_else(fresh),
+            mine,
             is_known: !state.is_unheard,
             peers: BTreeMap::new(),
             unable: BTreeSet::new(),
@@ -114,20 +120,20 @@ impl Members {
             self.unable.insert(node);
             self.peers.entry(node).or_insert_with(|| PeerState { heads, ..PeerState::unseen(now) });
         }
-        let mine = &mut self.mine;
+        let (joins, mine) = (!self.stays_out(context), &mut self.mine);
         // Whether the other nodes already treat query answers without this node's data as incomplete. After a crash,
         // they do. After a clean stop, or if the node is new, they do so only when they have its new row.
         let is_expected = self.is_known && mine.incarnation > 0 && mine.mark.is_none() && mine.state.is_member();
-        let (before, may_have_dropped) = (mine.incarnation, mine.state == MemberState::Left && !mine.has_handed_over());
+        let (before, may_have_dropped) = (mine.incarnation, mine.has_left());
         mine.incarnation = incarnation_after(before, context.now.timestamp);
         mine.mark = mine.mark.filter(|_| planted!(CleanForEver));
         mine.zone.clone_from(&context.config.zone);
         mine.weight = context.config.weight;
-        if may_have_dropped {
+        if may_have_dropped && joins {
             // A node that has left may have dropped its data, so it is treated like a node that has lost its disk.
             mine.disk = member::disk_after_loss(context.boot, before);
         }
-        if !mine.state.is_member() {
+        if !mine.state.is_member() && joins {
             mine.state = MemberState::Joined;
         }
         let change = self.on_table_changed(context);
@@ -336,6 +342,16 @@ impl Members {
     /// Tells whether this node is leaving the mesh.
     pub(super) fn is_leaving_itself(&self) -> bool {
         self.mine.state == MemberState::Leaving
+    }
+
+    /// Tells whether this node has left, and does not join at its start.
+    pub(super) fn stays_out(&self, context: &Context) -> bool {
+        self.mine.has_left() && context.config.after_leave == AfterLeave::StayOut
+    }
+
+    /// Tells whether a node has been away for `standin_after`, so that it is not merely restarting.
+    pub(super) fn is_long_away(&self, context: &Context, node: NodeId) -> bool {
+        self.peer(node).is_some_and(|peer| !peer.live && context.ago(peer.since) >= context.config.standin_after)
     }
 
     /// Tells whether a node has joined and is not leaving, so that placement includes it.

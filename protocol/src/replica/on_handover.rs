@@ -8,7 +8,7 @@ use super::interface::Event;
 use super::shedding::SHORT_PERCENT;
 use super::show::show;
 use crate::id::NodeId;
-use crate::member::MemberState;
+use crate::member::{Mark, MemberState};
 use crate::message::Intent;
 use crate::segment::{Class, SegmentId};
 use crate::seq_set::SeqSet;
@@ -53,7 +53,12 @@ impl Replica {
             show(scope!(self), holder, segments, Intent::Drop);
         }
         if is_leaving && is_handed_over {
-            self.change_mine(|mine| mine.state = MemberState::Left);
+            // The mark tells the other nodes that segments may have lost a copy.
+            let may_have_skipped =
+                self.members.places().iter().any(|it| self.members.is_long_away(&self.context, it.node));
+            self.change_mine(|mine| {
+                (mine.state, mine.mark) = (MemberState::Left, may_have_skipped.then_some(Mark::Retired))
+            });
             self.context.event(Event::Left);
         }
     }

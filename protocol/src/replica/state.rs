@@ -15,7 +15,7 @@ use super::share::Share;
 use crate::codec::{self, DecodeError};
 use crate::deletion::DeletionTable;
 use crate::id::NodeId;
-use crate::member::{MemberRow, MemberState, MemberTable};
+use crate::member::{MemberRow, MemberTable};
 use crate::policy::PolicyTable;
 use crate::segment::SegmentId;
 use crate::seq_set::SeqSet;
@@ -86,8 +86,12 @@ impl Recovered {
 
     /// Tells whether the node `id` had left the mesh on an operator's word before it was stopped.
     pub fn has_left(&self, id: NodeId) -> bool {
-        let state = State::decode(&self.state).unwrap_or_default();
-        state.mine.is_some_and(|mine| mine.node == id && mine.state == MemberState::Left && !mine.has_handed_over())
+        self.row(id).is_some_and(|mine| mine.has_left())
+    }
+
+    /// Returns the row that the node `id` has saved for itself.
+    pub fn row(&self, id: NodeId) -> Option<MemberRow> {
+        State::decode(&self.state).ok()?.mine.filter(|mine| mine.node == id)
     }
 }
 

@@ -346,8 +346,13 @@ impl Replica {
 /// For query coordinators.
 impl Replica {
     /// Tells whether a live peer and this node have exchanged the deletions that they got while they were apart.
-    pub(crate) fn is_reconciled_with(&self, node: NodeId) -> bool {
+    pub fn is_reconciled_with(&self, node: NodeId) -> bool {
         node == self.context.id || self.deletions.is_reconciled_with(node)
+    }
+
+    /// Tells whether this node has left, and does not join at its start.
+    pub fn stays_out(&self) -> bool {
+        self.members.stays_out(&self.context)
     }
 
     /// Tells whether this node may scan for a coordinator. A restart can lose deletions that were not on its disk, and the

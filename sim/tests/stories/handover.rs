@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use logmesh_protocol::config::Config;
-use logmesh_protocol::replica::Input;
+use logmesh_protocol::config::{AfterLeave, Config};
+use logmesh_protocol::replica::{Input, MemberState};
 use logmesh_sim::world::{World, node};
 
 use super::{assert_promises_kept, left, restart, run_until, secs, write};
@@ -32,6 +32,44 @@ fn a_leaving_node_asks_again_if_a_peer_was_no_holder_for_a_while() {
     world.send_input(0, Input::Forget(node(2)));
     world.run_for(secs(8));
     forget_and_leave(world, 3);
+}
+
+#[test]
+fn a_node_leaves_without_one_absent_holder_only_if_two_others_confirm() {
+    for (count, absent, may_leave) in [(4, 1, true), (3, 1, false), (4, 2, false)] {
+        let mut world = many_segments(count, 3);
+        (1..=absent).for_each(|index| world.crash(index));
+        world.send_input(0, Input::Leave);
+        world.run_for(secs(30));
+        assert_eq!(left(&world, 0), may_leave, "{absent} of {count} are away");
+        (1..=absent).for_each(|index| world.start(index));
+        assert_promises_kept(world);
+    }
+}
+
+#[test]
+fn a_start_can_end_a_leave_or_keep_the_node_out() {
+    let mut world = many_segments(3, 2);
+    let start = |world: &mut World, after_leave| {
+        world.crash(0);
+        world.hosts.get_mut(&node(0)).unwrap().config.after_leave = after_leave;
+        world.start(0);
+        world.run_for(secs(15));
+        world.host(1).replica.as_ref().unwrap().members_table().row(node(0)).unwrap().state
+    };
+    world.crash(2);
+    world.send_input(0, Input::Leave);
+    world.run_for(secs(2));
+    assert_eq!(start(&mut world, AfterLeave::StayOut), MemberState::Leaving);
+    assert_eq!(start(&mut world, AfterLeave::Rejoin), MemberState::Joined);
+    world.start(2);
+    world.send_input(0, Input::Leave);
+    run_until(&mut world, Duration::from_millis(10), |world| left(world, 0));
+    world.run_for(secs(5));
+    assert_eq!(start(&mut world, AfterLeave::StayOut), MemberState::Left);
+    assert!(world.query(0) && world.query(1));
+    assert_eq!(start(&mut world, AfterLeave::Rejoin), MemberState::Joined);
+    assert_promises_kept(world);
 }
 
 /// Returns a mesh in which node 0 has written 30 segments before a restart, so that it does not push them again.

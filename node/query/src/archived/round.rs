@@ -152,7 +152,8 @@ impl Reading<'_> {
             Ok(parts) => parts,
             Err(failure) => {
                 failure.into_error(node).map_or(Ok(()), |error| Err(Stop::Failed(error)))?;
-                let fault = Fault::Unreachable(format!("node {} has not scanned its share", node.short()));
+                let name = self.coordinator.seen.borrow().called(node);
+                let fault = Fault::Unreachable(format!("node {name} has not scanned its share"));
                 return Ok((None, share.extents.iter().map(|located| (key(located), fault.clone())).collect()));
             }
         };

@@ -11,6 +11,7 @@ use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 
 use super::Coordinator;
+use crate::completeness::name_missing;
 use crate::error::QueryError;
 use crate::wire::{Answer, Ask};
 
@@ -30,6 +31,7 @@ impl Coordinator {
                 Step::Restart => unreachable!("no scan has failed"),
                 Step::Done(mut completeness) => {
                     locked_out.note_in(&mut completeness);
+                    name_missing(&mut completeness, &self.seen.borrow());
                     return Ok((sources, completeness));
                 }
             }

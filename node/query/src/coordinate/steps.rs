@@ -57,8 +57,15 @@ struct Entrant<'a> {
 type Listed = Option<(Vec<MemberRow>, SurveyAnswer)>;
 
 impl Steps<'_> {
-    /// Surveys the nodes, and returns the next step.
-    pub(super) async fn survey(self, query: &mut Query, nodes: Vec<NodeId>, except: Vec<NodeId>) -> Step {
+    /// Surveys the nodes, and returns the next step. Notes the digests of their member `tables`.
+    pub(super) async fn survey(
+        self,
+        query: &mut Query,
+        nodes: Vec<NodeId>,
+        except: Vec<NodeId>,
+        tables: &mut BTreeMap<NodeId, [u8; 16]>,
+    ) -> Step {
+        tables.clear();
         let (pacer, range) = (&self.coordinator.pacer, self.work.range());
         let (brief, except) = (&BriefSurvey::new(query.table(), range, &except), &except);
         let mut surveys = FuturesUnordered::new();
@@ -68,6 +75,7 @@ impl Steps<'_> {
             if let Some(answer) =
                 slow.as_ref().and_then(|request| self.shared.kept.lock().recall(request, query.table()))
             {
+                tables.insert(node, answer.members);
                 query.on_survey(node, Vec::new(), answer);
                 continue;
             }
@@ -85,6 +93,7 @@ impl Steps<'_> {
                 biased;
                 Some((node, listed, slow)) = surveys.next() => if let Some((members, answer)) = listed {
                     slow.into_iter().for_each(|request| self.shared.kept.lock().keep(request, answer.clone()));
+                    tables.insert(node, answer.members);
                     query.on_survey(node, members, answer);
                 },
                 _ = ticks.tick() => {

@@ -88,7 +88,7 @@ pub(super) async fn harm_of_confirmation(app: &App, name: &str) -> Result<Harm, 
     }
     let seen = app.seen.borrow().clone();
     let older = seen.view.peers.iter().filter(|(node, peer)| peer.live && seen.version_with(**node) < Some(6));
-    let name = |node: &NodeId| seen.names.get(node).cloned().unwrap_or_else(|| node.short());
+    let name = |node: &NodeId| seen.called(*node);
     harm.notes.extend(older.map(|(node, _)| format!("{} runs an older release, and still waits.", name(node))));
     harm.notes.push("Nothing can bring the deleted records back.".to_owned());
     Ok(harm)

@@ -29,7 +29,14 @@ async fn start(connections_max: usize) -> Served {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (listener, end) = (Some(Listener { socket: listener, tls: None }), CancellationToken::new());
-    let mut server = Server { listener, router, connections_max, closed: Counter::default(), end: end.clone() };
+    let mut server = Server {
+        listener,
+        router,
+        connections_max,
+        closed: Counter::default(),
+        draining: end.child_token(),
+        end: end.clone(),
+    };
     let server = tokio::spawn(async move { server.run().await });
     Served { address, answers, end, server }
 }

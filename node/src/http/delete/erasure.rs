@@ -200,7 +200,7 @@ fn explain(app: &App, error: ErasureError) -> String {
     match error {
         ErasureError::OlderMember(node) => format!(
             "the node {} runs a release that can neither erase records nor apply secret requests; upgrade it first",
-            Some(name_of(app, node)).filter(|name| !name.is_empty()).unwrap_or_else(|| node.short())
+            app.seen.borrow().called(node)
         ),
         ErasureError::Unknown | ErasureError::Full | ErasureError::Minority => error.to_string(),
     }

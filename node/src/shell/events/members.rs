@@ -47,7 +47,7 @@ impl MemberEvents {
     pub(super) fn observe(
         &mut self,
         member: &MemberStatus,
-        name: &str,
+        name: impl FnOnce() -> String,
         is_reporter: bool,
         now: Instant,
     ) -> Option<OwnRecord> {
@@ -67,7 +67,7 @@ impl MemberEvents {
             Phase::Stopped | Phase::Leaving | Phase::Left | Phase::Departed => is_reporter && is_changed,
         };
         known.is_recorded |= is_due;
-        is_due.then(|| phase.event(name))
+        is_due.then(|| phase.event(&name()))
     }
 }
 
@@ -92,8 +92,13 @@ impl Phase {
             Self::Left => (Level::Info, "left", "handed over all its data and left the mesh"),
             Self::Departed => (Level::Warn, "departed", "was given up as lost; other nodes replace its copies"),
         };
-        OwnRecord::new(level, event, format!("{name} {text}")).with("member", name)
+        OwnRecord::new(level, event, format!("{name} {text}")).with("member", plain(name))
     }
+}
+
+/// Returns a name without the id that follows it if two nodes have it.
+pub(super) fn plain(called: &str) -> &str {
+    called.split_once(' ').map_or(called, |(name, _)| name)
 }
 
 /// A new reporter records absences up to this age, because the previous reporter may have failed at the same time. A guess.
@@ -125,7 +130,7 @@ mod tests {
         let (mut events, start) = (MemberEvents::default(), Instant::now());
         let lines = steps.iter().filter_map(|&(seconds, live, is_reporter)| {
             let member = member(live);
-            Some(events.observe(&member, "b", is_reporter, start + Duration::from_secs(seconds))?.line)
+            Some(events.observe(&member, || "b".to_owned(), is_reporter, start + Duration::from_secs(seconds))?.line)
         });
         assert_eq!(lines.collect::<Vec<_>>(), expected);
     }
@@ -143,7 +148,7 @@ mod tests {
             let (mut events, members) = (MemberEvents::default(), [MemberStatus { clean: true, ..member(false) }]);
             (0..earlier_looks).for_each(|_| events.begin_look(&[]));
             events.begin_look(&members);
-            assert_eq!(events.observe(&members[0], "b", true, Instant::now()).is_some(), is_recorded);
+            assert_eq!(events.observe(&members[0], String::new, true, Instant::now()).is_some(), is_recorded);
         }
     }
 

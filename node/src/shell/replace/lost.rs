@@ -29,13 +29,14 @@ pub enum ReplaceError {
     Ambiguous(String),
 }
 
-/// Returns the only member with the name, short id or id `wanted`, unless it is running.
+/// Returns the only member with the name, short id or id `wanted` that is not running.
 pub fn find_lost<'a>(wanted: &str, members: &'a [NamedMember]) -> Result<&'a NamedMember, ReplaceError> {
-    let found: Vec<_> = members.iter().filter(|member| member.is_called(wanted)).collect();
+    let called = members.iter().filter(|member| member.is_called(wanted));
+    let (running, found): (Vec<_>, Vec<_>) = called.partition(|member| member.is_running);
     let (advice, wanted) = (advice(wanted, members), wanted.to_owned());
     match found[..] {
-        [] => Err(ReplaceError::Unknown { wanted, advice }),
-        [member] if member.is_running => Err(ReplaceError::Running { wanted, advice }),
+        [] if running.is_empty() => Err(ReplaceError::Unknown { wanted, advice }),
+        [] => Err(ReplaceError::Running { wanted, advice }),
         [member] => Ok(member),
         _ => Err(ReplaceError::Ambiguous(list(&found))),
     }
@@ -78,12 +79,20 @@ mod tests {
     #[test]
     fn only_one_lost_member_can_be_replaced() {
         let node = |byte| NodeId::from_bytes([byte; 32]);
-        let members =
-            [(1, "web-1", true), (2, "web-2", false), (3, "twin", true), (4, "twin", false), (5, "cache", true)]
-                .map(|(id, name, is_running)| NamedMember::new(node(id), Some(&name.to_owned()), is_running));
+        let members = [
+            (1, "web-1", true),
+            (2, "web-2", false),
+            (3, "twin", true),
+            (4, "twin", false),
+            (5, "cache", true),
+            (6, "lost", false),
+            (7, "lost", false),
+        ]
+        .map(|(id, name, is_running)| NamedMember::new(node(id), Some(&name.to_owned()), is_running));
         for wanted in ["web-2", &node(2).short(), &node(2).to_string()] {
             assert_eq!(find_lost(wanted, &members).map(|member| member.name.as_str()), Ok("web-2"));
         }
+        assert_eq!(find_lost("twin", &members).map(NamedMember::short), Ok(&*node(4).short()));
         for (wanted, said) in [
             ("web2", "did you mean web-2?"),
             ("web-3", "did you mean web-2?"),
@@ -93,7 +102,7 @@ mod tests {
             (&node(2).short()[1..], &format!("did you mean {}?", node(2).short())),
             ("cahce", "the nearest name is cache, but that node is running"),
             ("web-2.example.org", "Members that are away: web-2 ("),
-            ("twin", &format!("twin ({})", node(3).short())),
+            ("lost", &format!("this name: lost ({})", node(6).short())),
         ] {
             let error = find_lost(wanted, &members).unwrap_err().to_string();
             assert!(error.contains(said), "{wanted}: {error}");

@@ -1,0 +1,43 @@
+//! Lets a query wait briefly while the news of a start or a stop spreads, because its answer would be incomplete meanwhile.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use logmesh_protocol::id::NodeId;
+use logmesh_protocol::member::{MemberRow, MemberTable};
+use logmesh_runtime::clock::Clock;
+
+/// The waits of one query.
+pub(super) struct Settling {
+    /// The nodes that have answered the last survey, each with the digest of its member table.
+    pub(super) tables: BTreeMap<NodeId, [u8; 16]>,
+    pause: Duration,
+    began: Instant,
+}
+
+impl Settling {
+    pub(super) fn new() -> Self {
+        Self { tables: BTreeMap::new(), pause: PAUSE_MIN, began: Instant::now() }
+    }
+
+    /// Returns the pause before a new plan, or `None` if the query should go on. `table` is the merged one.
+    pub(super) fn pause(&mut self, table: &MemberTable) -> Option<Duration> {
+        let now = Clock::timestamp().as_nanos().unsigned_abs() / 1_000_000_000;
+        // The incarnation is about the time of the last start.
+        let is_starting = |row: &MemberRow| row.mark.is_none() && row.incarnation.abs_diff(now) <= START_SECONDS_MAX;
+        let is_settled = self.tables.values().all(|digest| *digest == table.digest())
+            && !table.members().any(|row| !self.tables.contains_key(&row.node) && is_starting(row));
+        let pause =
+            Some(self.pause).filter(|pause| !is_settled && *pause <= PAUSE_MAX && self.began.elapsed() < WAIT_MAX)?;
+        self.pause *= 2;
+        Some(pause)
+    }
+}
+
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+/// The pauses double up to this length, so they add up to about 1.5 seconds.
+const PAUSE_MAX: Duration = Duration::from_millis(800);
+/// Age of a query after which it plans no more for this reason. A silent node makes each survey take seconds.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+/// Time after its start within which gossip reports a node as up. A guess.
+const START_SECONDS_MAX: u64 = 4;
