@@ -66,7 +66,7 @@ function Row({ source }: { source: Source }): VNode {
     source.gaps &&
       (source.files === null
         ? `${plural(source.gaps, "gap")} where journald deleted entries`
-        : `${plural(source.gaps, "file")} replaced during a downtime and not found`),
+        : `${plural(source.gaps, "file")} vanished during a downtime`),
     source.lost_entries && `${count(source.lost_entries)} lost`,
     source.unlabelled && `${count(source.unlabelled)} with unknown_labels`,
     source.unread_times && `${count(source.unread_times)} with an unread or future time`,
