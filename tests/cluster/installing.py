@@ -79,20 +79,18 @@ def second(world: World) -> None:
         "create", "secret", "generic", "tls", authority, f"--from-file={directory}/tls.crt,{directory}/tls.key"
     )
     other.kubectl("create", "configmap", "authority", authority)
-    try:
-        other.helm(
-            existingSecrets={"mesh": "mesh", "tokens": "tokens", "tls": "tls"},
-            tls={"caConfigMap": "authority"},
-            namespaceTenants=True,
-            members={"replicas": 1},
-            settings={"mesh": {"copies": 1}},
-        )
-        other.wait_healthy()
-        until("a namespace has its tenant", lambda: other.entries('{namespace="logmesh"}', "--tenant=logmesh"))
-        expect(not other.entries('{namespace="logmesh"}'), "another tenant has the lines of the namespace")
-    finally:
-        run("helm", "uninstall", other.name, f"--namespace={other.namespace}")
-        kube.kubectl("delete", "namespace", other.namespace)
+    other.helm(
+        existingSecrets={"mesh": "mesh", "tokens": "tokens", "tls": "tls"},
+        tls={"caConfigMap": "authority"},
+        namespaceTenants=True,
+        members={"replicas": 1},
+        settings={"mesh": {"copies": 1}},
+    )
+    other.wait_healthy()
+    until("a namespace has its tenant", lambda: other.entries('{namespace="logmesh"}', "--tenant=logmesh"))
+    expect(not other.entries('{namespace="logmesh"}'), "another tenant has the lines of the namespace")
+    run("helm", "uninstall", other.name, f"--namespace={other.namespace}")
+    kube.kubectl("delete", "namespace", other.namespace)
 
 
 def reinstall(world: World) -> None:
