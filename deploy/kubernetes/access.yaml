@@ -26,7 +26,7 @@ metadata:
 rules:
   - apiGroups: [""]
     resources: [pods]
-    verbs: [list, watch]
+    verbs: [watch]
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get]

@@ -17,7 +17,7 @@ metadata:
   {{- include "logmesh.labels" $ | nindent 2 }}
 rules:
   {{- if $settings.collect.enabled }}
-  - { apiGroups: [""], resources: [pods], verbs: [list, watch] }
+  - { apiGroups: [""], resources: [pods], verbs: [watch] }
   {{- end }}
   {{- if $kubernetes.events }}
   # An event gets the labels of its object.
