@@ -90,10 +90,7 @@ class Cluster:
             *["--token-auth-file=tokens", "--authorization-mode=RBAC", "--service-account-issuer=test"],
             *["--service-account-key-file=api.key", "--service-account-signing-key-file=api.key"],
         )
-        until("the API server is ready", lambda: kube.kubectl("get", "--raw=/readyz"))
-
-    def kill_api_server(self) -> None:
-        self.machines["control"].kill("kube-apiserver")
+        kube.wait_for_api_server()
 
     def add_host(self, name: str, taint: str = "") -> None:
         """Starts a host with an empty disk."""

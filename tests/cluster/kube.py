@@ -5,13 +5,17 @@ import json
 from typing import Any
 
 from images import BUSYBOX
-from programs import run
+from programs import run, until
 
 Object = dict[str, Any]
 
 
 def kubectl(*arguments: object) -> str:
     return run("kubectl", *arguments)
+
+
+def wait_for_api_server() -> None:
+    until("the API server is ready", lambda: kubectl("get", "--raw=/readyz"))
 
 
 def get(*arguments: str) -> Object:

@@ -4,6 +4,8 @@ import ctypes
 import os
 import signal
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from programs import expect, run
@@ -19,6 +21,7 @@ class Machine:
         """Starts a machine that has the users of the first one. It finds further programs in bin/ of the directory."""
         self.name, self.directory = name, directory
         self.daemons: dict[str, subprocess.Popen[bytes]] = {}
+        self.arguments: dict[str, tuple[str, ...]] = {}
         unshare = ["nsenter", f"--target={first.pid}", "--user", "unshare"] if first else ["unshare", "--user"]
         # The first process ends when its input closes, and the kernel then kills all others.
         self.holder = subprocess.Popen(
@@ -39,6 +42,7 @@ class Machine:
         run(*self.inside("bash", "-ec", script))
 
     def start(self, program: str, *arguments: str) -> None:
+        self.arguments[program] = arguments
         with open(self.directory / f"logs/{self.name}-{program}.log", "a") as log:
             self.daemons[program] = subprocess.Popen(
                 self.inside(program, *arguments),
@@ -48,10 +52,16 @@ class Machine:
                 start_new_session=True,
             )
 
-    def kill(self, program: str) -> None:
+    @contextmanager
+    def without(self, program: str) -> Iterator[None]:
+        """Kills a daemon, and starts it again afterwards."""
         daemon = self.daemons.pop(program)
         os.kill(int(run("pgrep", "--parent", daemon.pid)), signal.SIGKILL)
         daemon.wait()
+        try:
+            yield
+        finally:
+            self.start(program, *self.arguments[program])
 
     def power_off(self) -> None:
         self.holder.communicate()

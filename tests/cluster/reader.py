@@ -15,7 +15,8 @@ INTERVAL_SECONDS = 0.2
 class Reader:
     def __init__(self, release: Release) -> None:
         self.release, self.stop = release, threading.Event()
-        self.answers = 0
+        # The duration and the time of each answer.
+        self.answers: list[tuple[float, str]] = []
         self.failures: list[str] = []
         # For each pod: its newest line, the time at which that appeared, and the longest time without a new one.
         self.progress: dict[str, tuple[int, float, float]] = {}
@@ -29,10 +30,11 @@ class Reader:
 
     def ask(self) -> None:
         query = '{app="steady", job!="kubernetes-events"} |~ "^[0-9]+$"'
+        start = time.monotonic()
         status, text = self.release.request("/loki/api/v1/query_range", "grafana", query=query, since="1m", limit=200)
         expect(status == 200, f"{status} {text}")
-        self.answers += 1
         now = time.monotonic()
+        self.answers.append((now - start, time.strftime("%H:%M:%S")))
         for stream in json.loads(text)["data"]["result"]:
             pod, newest = stream["stream"]["pod"], max(int(value[1]) for value in stream["values"])
             known, since, pause = self.progress.get(pod, (0, now, 0))
@@ -53,6 +55,7 @@ def reading(release: Release) -> Iterator[None]:
         reader.stop.set()
         thread.join()
     pauses = ", ".join(f"{pod} {pause:.1f} s" for pod, (_, _, pause) in sorted(reader.progress.items()))
-    say(f"{reader.answers} answers; longest time without a new line: {pauses}")
+    seconds, at = max(reader.answers)
+    say(f"{len(reader.answers)} answers, the slowest {seconds:.1f} s at {at}; longest wait for a new line: {pauses}")
     if reader.failures:
         raise Failure(f"{len(reader.failures)} queries have failed: {reader.failures[:5]}")

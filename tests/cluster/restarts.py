@@ -45,6 +45,21 @@ def upgrade(world: World) -> None:
     world.settle()
 
 
+def vanish(world: World) -> None:
+    """A pod and its log are deleted while its host has no collector. The loss is reported."""
+    release, writers = world.release, world.writers
+    [victim] = writers.start("victim", ["n2"])
+    writers.check(release)
+    writers.victims.add(victim)
+    # The next collector waits for the scheduler.
+    with world.cluster.machines["control"].without("kube-scheduler"):
+        release.kubectl("delete", "pod", release.collectors("n2")[0]["metadata"]["name"])
+        kube.kubectl("delete", "pod", victim)
+        until("the log is gone", lambda: not any(world.cluster.directory.glob(f"n2/log/pods/*_{victim}_*/*/*.log")))
+    world.settle()
+    expect(release.entries(f'{{pod="{victim}"}} | collect_gap="file"'), "there is no report")
+
+
 def kept_secrets(release: Release) -> list[dict[str, str]]:
     return [release.secret(kind) for kind in ["mesh", "tls"] + ([] if release.shape == "manifests" else ["tokens"])]
 
@@ -60,18 +75,14 @@ def certificate(world: World) -> None:
 def outage(world: World) -> None:
     """Collection and queries go on without the API server, and the status does not blame missing rights."""
     release = world.release
-    with reading(release):
-        world.cluster.kill_api_server()
-        try:
-            time.sleep(OUTAGE_SECONDS / 2)
-            printed = max(world.writers.printed().items(), key=lambda item: item[1])
-            time.sleep(OUTAGE_SECONDS / 2)
-            query = f'{{pod="{printed[0]}"}} |~ "^{printed[1]}$"'
-            _, found = release.request("/loki/api/v1/query_range", "grafana", query=query, since="5m")
-            _, status = release.request("/logmesh/v1/status", "admin")
-        finally:
-            world.cluster.start_api_server()
-    expect(f'"{printed[1]}"' in found, f"a line from the outage has not arrived: {found}")
+    with reading(release), world.cluster.machines["control"].without("kube-apiserver"):
+        time.sleep(OUTAGE_SECONDS / 2)
+        pod, line = max(world.writers.printed().items(), key=lambda item: item[1])
+        time.sleep(OUTAGE_SECONDS / 2)
+        _, found = release.request("/loki/api/v1/query_range", "grafana", query=f'{{pod="{pod}"}} |~ "^{line}$"')
+        _, status = release.request("/logmesh/v1/status", "admin")
+    kube.wait_for_api_server()
+    expect(f'"{line}"' in found, f"a line from the outage has not arrived: {found}")
     expect("cannot reach the API server" in status and "RBAC" not in status, f"the status is {status}")
     [name] = world.writers.start("steady", ["n2"])
     world.settle()

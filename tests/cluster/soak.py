@@ -28,6 +28,7 @@ CHART: list[Scenario] = [
     collecting.workloads,
     collecting.events,
     restarts.upgrade,
+    restarts.vanish,
     restarts.outage,
     hosts.replace,
     hosts.grow,
