@@ -18,6 +18,7 @@ Object = dict[str, Any]
 OLDEST_KUBERNETES = "1.30"
 # No schema of these is at hand.
 CUSTOM_KINDS = {"Certificate", "PodMonitor", "PrometheusRule", "ServiceMonitor"}
+TOKENS = ["admin", "grafana", "prometheus", "push"]
 FIELDS = {"metadata.name": "logmesh-0", "spec.nodeName": "host-1", "status.podIP": "10.0.0.1"}
 POD: Object = {
     "nodeSelector": {"pool": "logs"},
@@ -33,6 +34,7 @@ ALL_ON: Object = {
     "namespaceTenants": True,
     "forgetDeletedHosts": True,
     "settings": {
+        "http": {"token_files": ["/etc/logmesh/tokens/push=read:shop"]},
         "query": {"entries_max": 1000000},
         "collect": {"pod_workloads": False, "jobs": [{"name": "kubernetes", "labels": {"a": '<"\\>'}}]},
     },
@@ -46,7 +48,8 @@ ALL_ON: Object = {
 }
 ALL_OFF: Object = {
     "events": False,
-    "zoneLabel": "",
+    "zoneLabel": None,
+    "settings": None,
     "forwarders": {"standby": False},
     "priorityClassName": "system-node-critical",
     "ipv6": True,
@@ -72,6 +75,8 @@ def main(binary: str) -> None:
         for shape in ["forwarders", "members"]:
             for release, values in RELEASES.items():
                 check(binary, version, render(package, release, values | {"shape": shape}))
+
+    expect("tokens/admin=admin" in render(CHART, "a", ALL_ON), "the tokens of the user replace those of the chart")
 
     faults: dict[str, Callable[[], object]] = {
         "lifenessProbe": lambda: check(binary, version, manifests.replace("livenessProbe", "lifenessProbe")),
@@ -125,7 +130,8 @@ def check_settings(binary: str, pod: Object, objects: list[Object]) -> None:
         for variable in container["env"]:
             field = variable.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath")
             variables[variable["name"]] = FIELDS[field] if field else expand(variable["value"])
-        files = {"mesh/secret": run(binary, "keygen")}
+        secret = run(binary, "keygen")
+        files = {"mesh/secret": secret} | {f"tokens/{name}": name + secret for name in TOKENS}
         for volume in pod["volumes"]:
             files |= {f"{volume['name']}/{key}": text for key, text in content(volume, objects).items()}
         for path, text in files.items():

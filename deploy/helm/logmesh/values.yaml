@@ -22,7 +22,8 @@ forgetDeletedHosts: false
 # The label of hosts that names their zone. Copies go to different zones. Zones are ignored if this is empty.
 zoneLabel: topology.kubernetes.io/zone
 
-# Any settings of deploy/logmesh.toml, such as `mesh: {retention: 14d}`. Forwarders get the sections collect, limits and mesh.
+# Any settings of deploy/logmesh.toml, such as `mesh: {retention: 14d}`. Forwarders get the sections collect, forward, limits
+# and mesh, node.log and node.log_format. http.token_files adds to the chart's tokens.
 settings: {}
 
 members:
@@ -47,7 +48,7 @@ members:
 forwarders:
   # In an update, start the new pod before the old one stops. On a full host, this preempts another pod.
   standby: true
-  # Settings for forwarders alone, such as `forward: {disk_max: 4GiB}`.
+  # Settings for forwarders alone, such as `node: {cores: 1}`.
   settings: {}
   resources:
     requests: { cpu: 20m, memory: 128Mi }

@@ -33,7 +33,7 @@ logmesh.{{ .Release.Namespace }}.{{ .Release.Name }}
 {{- range list (include "logmesh.service" .) (print "*." (include "logmesh.seeds" .)) -}}
 {{- $names = concat $names (list . (print . "." $.Values.clusterDomain)) -}}
 {{- end -}}
-{{ concat $names .Values.tls.names | join "," }}
+{{ concat $names (.Values.tls.names | default list) | join "," }}
 {{- end -}}
 
 {{/* The name of a Secret. Takes the root, and mesh, tokens or tls. */}}
@@ -43,7 +43,7 @@ logmesh.{{ .Release.Namespace }}.{{ .Release.Name }}
 
 {{/* The name of the ConfigMap with the authority. Empty if only the Secret of the certificate has it. */}}
 {{- define "logmesh.caConfigMap" -}}
-{{ if or .Values.existingSecrets.tls .Values.tls.issuerRef }}{{ .Values.tls.caConfigMap }}{{ else }}{{ include "logmesh.name" . }}-ca{{ end }}
+{{ if or .Values.existingSecrets.tls .Values.tls.issuerRef }}{{ .Values.tls.caConfigMap | default "" }}{{ else }}{{ include "logmesh.name" . }}-ca{{ end }}
 {{- end -}}
 
 {{/* The roles of the shape, separated by commas. */}}

@@ -10,7 +10,7 @@
 metadata:
   labels: {{- include "logmesh.selector" . | nindent 4 }}
   # A node reads its settings only at the start.
-  annotations: {{- merge (dict "checksum/settings" (include "logmesh.toml" . | sha256sum)) $own.annotations | toYaml | nindent 4 }}
+  annotations: {{- merge (dict "checksum/settings" (include "logmesh.toml" . | sha256sum)) ($own.annotations | default dict) | toYaml | nindent 4 }}
 spec:
   serviceAccountName: {{ $name }}-{{ $role }}
   priorityClassName: {{ $values.priorityClassName | default (include "logmesh.clusterName" $root) | quote }}
@@ -21,7 +21,7 @@ spec:
     - name: {{ quote . }}
     {{- end }}
   {{- end }}
-  nodeSelector: {{ merge (dict "kubernetes.io/os" "linux") $own.nodeSelector | toJson }}
+  nodeSelector: {{ merge (dict "kubernetes.io/os" "linux") ($own.nodeSelector | default dict) | toJson }}
   {{- if $isOnAllHosts }}
   tolerations: {{ $own.tolerations | default (list (dict "operator" "Exists")) | toJson }}
   terminationGracePeriodSeconds: 90
@@ -31,7 +31,7 @@ spec:
     runAsGroup: 0
     seccompProfile: { type: RuntimeDefault }
   {{- else }}
-  tolerations: {{ toJson $own.tolerations }}
+  tolerations: {{ $own.tolerations | default list | toJson }}
   terminationGracePeriodSeconds: {{ int $own.leaveSeconds }}
   securityContext:
     runAsNonRoot: true
@@ -108,7 +108,7 @@ spec:
         httpGet: { path: /ready, port: api, scheme: {{ $scheme }} }
         periodSeconds: 2
         timeoutSeconds: 5
-      resources: {{ toJson $own.resources }}
+      resources: {{ $own.resources | default dict | toJson }}
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true

@@ -4,10 +4,13 @@
 {{- define "logmesh.settings" -}}
 {{- $root := first . -}}
 {{- $layers := list (include "logmesh.settings.common" $root | fromYaml) (include (print "logmesh.settings." (last .)) $root | fromYaml) -}}
+{{- $user := $root.Values.settings | default dict -}}
 {{- if eq (last .) "member" -}}
-{{- $layers = append $layers $root.Values.settings -}}
+{{- $files := concat (last $layers).http.token_files (dig "http" "token_files" list $user) -}}
+{{- $layers = concat $layers (list $user (dict "http" (dict "token_files" $files))) -}}
 {{- else -}}
-{{- $layers = concat $layers (list (pick $root.Values.settings "collect" "limits" "mesh") $root.Values.forwarders.settings) -}}
+{{- $log := dict "node" (pick ($user.node | default dict) "log" "log_format") -}}
+{{- $layers = concat $layers (list (pick $user "collect" "forward" "limits" "mesh") $log ($root.Values.forwarders.settings | default dict)) -}}
 {{- end -}}
 {{- $settings := dict -}}
 {{- range $layers -}}
@@ -42,7 +45,7 @@ http:
 kubernetes:
   events: {{ .Values.events }}
   forget_hosts: {{ .Values.forgetDeletedHosts }}
-  zone_label: {{ .Values.zoneLabel | quote }}
+  zone_label: {{ .Values.zoneLabel | default "" | quote }}
 {{- if eq .Values.shape "forwarders" }}
   stateful_set: {{ include "logmesh.name" . }}
   forwarder_account: {{ .Release.Namespace }}/{{ include "logmesh.name" . }}-forwarder

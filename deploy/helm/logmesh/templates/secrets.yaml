@@ -28,6 +28,7 @@ spec:
   issuerRef: {{ toJson .Values.tls.issuerRef }}
   dnsNames: {{ splitList "," $names | toJson }}
 {{- else if not .Values.existingSecrets.tls }}
+{{- if .Values.tls.caConfigMap }}{{ fail "tls.caConfigMap needs tls.issuerRef or existingSecrets.tls" }}{{ end }}
 {{- $days := 3650 }}
 {{- $ca := include "logmesh.installed" (list . "ca") | fromJson }}
 {{- if $ca }}
