@@ -94,13 +94,13 @@ def second(world: World) -> None:
 
 
 def reinstall(world: World) -> None:
-    """The logs and the Secrets outlive the release. An upgrade to the other shape is refused."""
+    """An upgrade that would break the mesh is refused. The logs and the Secrets outlive the release."""
     release = world.release
-    flags = [
-        f"--namespace={release.namespace}",
-        f"--set=shape={'members' if release.pods('forwarder') else 'forwarders'}",
-    ]
-    expect("cannot change its shape" in attempt("helm", "upgrade", release.name, CHART, *flags).stderr, "no refusal")
+    changes = ["shape=members", "members.storage=1Gi"] if release.shape == "forwarders" else ["shape=forwarders"]
+    for change in [*changes, "settings.mesh.retention=14d"]:
+        flags = [f"--namespace={release.namespace}", "--reuse-values", f"--set={change}"]
+        refusal = attempt("helm", "upgrade", release.name, CHART, *flags).stderr
+        expect(f"cannot change {change.split('=')[0]}" in refusal, f"{change} is not refused: {refusal}")
     run("helm", "uninstall", release.name, f"--namespace={release.namespace}")
     until("the pods are gone", lambda: not release.pods("member") + release.pods("forwarder"))
     release.helm()

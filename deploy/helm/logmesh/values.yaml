@@ -22,12 +22,13 @@ forgetDeletedHosts: false
 # The label of hosts that names their zone. Copies go to different zones. Zones are ignored if this is empty.
 zoneLabel: topology.kubernetes.io/zone
 
-# Any settings of deploy/logmesh.toml, such as `mesh: {retention: 14d}`. Forwarders get the sections collect, forward, limits
-# and mesh, node.log and node.log_format. http.token_files adds to the chart's tokens.
+# Any settings of deploy/logmesh.toml, such as `collect: {multiline: auto}`. Forwarders get the sections collect, forward and
+# limits, node.log and node.log_format. http.token_files adds to the chart's tokens. The section mesh is fixed at the
+# installation; `logmesh set` changes these settings later.
 settings: {}
 
 members:
-  # These four apply only to the StatefulSet. Kubernetes refuses a later change of storage and storageClass.
+  # These four apply only to the StatefulSet. An upgrade cannot change storage and storageClass.
   replicas: 3
   storage: 20Gi
   # The default class if empty.

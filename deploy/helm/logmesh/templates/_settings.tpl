@@ -10,7 +10,7 @@
 {{- $layers = concat $layers (list $user (dict "http" (dict "token_files" $files))) -}}
 {{- else -}}
 {{- $log := dict "node" (pick ($user.node | default dict) "log" "log_format") -}}
-{{- $layers = concat $layers (list (pick $user "collect" "forward" "limits" "mesh") $log ($root.Values.forwarders.settings | default dict)) -}}
+{{- $layers = concat $layers (list (pick $user "collect" "forward" "limits") $log ($root.Values.forwarders.settings | default dict)) -}}
 {{- end -}}
 {{- $settings := dict -}}
 {{- range $layers -}}
