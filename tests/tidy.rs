@@ -274,6 +274,7 @@ const PROTOCOL_DEPENDENCIES: &[&str] = &[
     "data-encoding",
     "jiff",
     "logmesh-base",
+    "memchr",
     "rand",
     "rand_chacha",
     "serde",

@@ -57,6 +57,21 @@ fn ids_and_phrases_skip_blocks_although_they_may_be_escaped() {
     }
 }
 
+#[test]
+fn blocks_with_escaped_letters_are_read_only_for_their_own_words() {
+    let entry = |line: &str, value: &str, repetitions| {
+        let metadata = vec![("url", value.to_owned())];
+        vec![Entry { label: None, metadata, line: line.to_owned(), repetitions }; repetitions]
+    };
+    let mut blocks = vec![entry("GET /%65tc?q=a%20b", "/%2e", 10); 20];
+    blocks.extend([entry("GET /%72edis", "/", 10), entry("in metadata", "/r%65dis", 10)]);
+    blocks.push([entry("GET /", "/", 1), entry("many %52EDIS", "/", 200)].concat());
+    let (new, sealed) = (Stored::new(&blocks, 0), Stored::new(&blocks, blocks.len() as u32));
+    let (found, read) = sealed.search("redis");
+    assert_eq!(Vec::from_iter(&found), ["GET /%72edis", "in metadata", "many %52EDIS"]);
+    assert!(found == new.search("redis").0 && read <= 5, "{read} blocks");
+}
+
 impl Stored {
     /// Returns the lines that have a phrase, and the number of blocks that the scan has read.
     fn search(&self, phrase: &str) -> (BTreeSet<String>, u64) {
@@ -93,6 +108,8 @@ fn escaped(text: &str, form: u8, choices: &[u8]) -> String {
         _ => bytes(letter, "%", choice),
     };
     let form_field = |letter, choice| if letter == ' ' { "+".to_owned() } else { url(letter, choice) };
+    let letters =
+        |letter, choice: u8| if choice % 7 < 2 { bytes(letter, "%", choice) } else { form_field(letter, choice) };
     let signs =
         |letter: char, choice| if letter.is_ascii_alphanumeric() { letter.into() } else { json(letter, choice) };
     let nginx = |letter: char, choice| match letter {
@@ -110,6 +127,9 @@ fn escaped(text: &str, form: u8, choices: &[u8]) -> String {
         5 => format!("GET /?q={} 200", each(text, &form_field)),
         6 => format!("GET /?next={} 200", each(text, &url).replace('%', "%25")),
         7 => format!(r#"{{"url":"{}"}}"#, each(&each(text, &form_field), &signs)),
+        8 => format!("GET /?q={} 200", each(text, &letters)),
+        9 => format!("GET /?next={} 200", each(text, &letters).replace('%', "%25")),
+        10 => format!(r#"{{"url":"{}"}}"#, each(&each(text, &letters), &json)),
         _ => format!(r#"- - "{}" 200"#, each(text, &nginx)),
     }
 }
@@ -151,5 +171,5 @@ const SEPARATORS: &[&str] = &[
     " ", " ", " ", "=", "+", "@", "/", "\"", "<", "'", "&", ":", "-", ".", "_", ", ", "[", "\n", "\t", "\u{8}",
     "\u{c}", "\u{a0}", "—", "失", "🔥",
 ];
-const FORMS: u8 = 9;
+const FORMS: u8 = 12;
 const BLOCKS: usize = 40;

@@ -40,6 +40,8 @@ pub struct Encoded {
     pub bytes: Vec<u8>,
     /// The filter, for [`Filter::open`](crate::Filter::open). Empty from version 3 on.
     pub filter: Vec<u8>,
+    /// The rows [with escaped letters](logmesh_base::escapes::has_escaped_letters). Empty unless the block has an index.
+    pub escaped_rows: Vec<u32>,
 }
 
 /// Buffers for splitting values.
@@ -95,12 +97,13 @@ impl Encoder {
                 values,
             )
         })?;
-        let bytes = self.finish()?;
+        let (bytes, mut escaped_rows) = (self.finish()?, Vec::new());
         if let Some(index) = &mut self.writer.index {
             index.add_lines(lines, &tables.table_of);
+            escaped_rows = index.add_escaped(lines, rows);
             index.end_block(rows, bytes.len());
         }
-        Ok(Encoded { bytes, filter: self.writer.filter.finish(rows.text.len()) })
+        Ok(Encoded { bytes, filter: self.writer.filter.finish(rows.text.len()), escaped_rows })
     }
 
     /// Returns the index of all blocks that were encoded, or `None` if each has a filter instead.

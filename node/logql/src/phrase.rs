@@ -5,6 +5,7 @@ mod escapes;
 use std::fmt::Write;
 use std::sync::Arc;
 
+use logmesh_base::escapes::is_plain;
 use logmesh_template::regexes::{LineRegex, RegexError, line_regex};
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 
@@ -50,16 +51,12 @@ impl<'a> Phrase<'a> {
         if !self.is_open_after && self.text.ends_with(is_in_word) {
             let (unit, byte) = (format!("{unit}|[[:xdigit:]]{{0,3}}(?:[^[:xdigit:]]|$)"), format!("$|{OTHER_LEAD}"));
             let backslash = format!(r"\\+(?:$|[^ux\\]|u(?:{unit})|x(?:[^cCdD]|{byte}))");
-            let percent = format!("%(?:[^2cCdD]|{byte}|2(?:$|[^5]|5(?:[^cCdD]|{byte})))");
+            let byte = format!("{byte}|{OTHER_SIGN}");
+            let percent = format!("%(?:[^2-7cCdD]|{byte}|2(?:$|[^5]|5(?:[^3-7cCdD]|{byte})))");
             let _ = write!(regex, r"(?:$|[^{IN_WORD}\\%]|{backslash}|{percent})");
         }
         line_regex(&regex)
     }
-}
-
-/// Returns whether most loggers write a character as it is, and the index knows its cases.
-fn is_plain(letter: char) -> bool {
-    matches!(letter, ' '..='~') && !matches!(letter, '"' | '\\' | '/' | '<' | '>' | '&' | '\'')
 }
 
 /// Returns whether a character is one of [`IN_WORD`].
@@ -122,6 +119,8 @@ const BYTE: &str = r"(?:%(?:25)?|\\+x)";
 const CONTINUATION: &str = "[89abAB][[:xdigit:]]";
 /// A text that begins with `c` or `d`, but not with the digits of the first byte of a letter in [`IN_WORD`].
 const OTHER_LEAD: &str = "[cC](?:[^3-9d-fD-F]|$)|[dD](?:[^0-4]|$)";
+/// A text that begins with a digit from 3 to 7, but not with the digits of a letter or a digit of ASCII.
+const OTHER_SIGN: &str = "3(?:[^0-9]|$)|[46](?:[^1-9a-fA-F]|$)|[57](?:[^0-9aA]|$)";
 
 #[cfg(test)]
 mod tests {
@@ -162,6 +161,15 @@ mod tests {
             ("redis", r#""redis\u0032 \u0032redis""#, false),
             ("redis", "q=%e6%8e%a5redis%2c", true),
             ("redis", "q=%5Bredis%5D", true),
+            ("redis", "q=%72edis", true),
+            ("redis", "q=%52%45%44%49%53%20", true),
+            ("redis", "next=%2572edi%2573", true),
+            ("redis", r#""q=\u002572edis""#, true),
+            ("redis", r#""q=%\u00372edis""#, true),
+            ("redis", "%32redis redis%32 redis%2573 %72ediss", false),
+            ("red shoes", "q=r%65d+%73hoes", true),
+            ("10.0.0.1", "ip=10%2E0%2e0%2E%31&", true),
+            ("münchen", "%4D%C3%BCn%63hen", true),
             ("redis", "next=%253Dredis%2526", true),
             ("redis", r"GET /\xE6\x8E\xA5redis", true),
             ("redis", r"\x1b[31mredis\x1b[0m", true),

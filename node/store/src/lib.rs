@@ -20,6 +20,7 @@ mod disk;
 mod drop;
 mod erase;
 mod error;
+mod escaped_rows;
 mod extent;
 mod files;
 mod footprints;

@@ -10,6 +10,7 @@ use logmesh_blocks::{Block, BlockError, Encoded, Encoder, RowSet, Rows, Storage,
 
 use crate::block::BlockRows;
 use crate::columns::ColumnError;
+use crate::escaped_rows;
 use crate::header::BlockEntry;
 use crate::sort_rows::Row;
 use crate::tally::Tally;
@@ -40,6 +41,7 @@ pub(crate) fn encode(rows: &[Row<'_>], entry: &mut BlockEntry, encoder: &mut Enc
     let encoded = encoder.encode(&rows)?;
     entry.tally = Tally::of(&rows, entry.stream_ranges(), &entry.repeated, entry.first);
     entry.filter_bytes = number(encoded.filter.len())?;
+    escaped_rows::add(entry, &encoded.escaped_rows);
     Ok(encoded)
 }
 

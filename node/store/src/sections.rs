@@ -18,6 +18,8 @@ pub(crate) enum Tag {
     Notes = 1,
     /// The size of an extent's index, see [`crate::index`].
     Index = 10,
+    /// The rows of a block that have escaped letters, see [`crate::escaped_rows`].
+    EscapedRows = 11,
 }
 
 impl Sections {

@@ -5,7 +5,8 @@ use std::ops::RangeInclusive;
 /// A condition that every entry meets if it passes the filters of a query. Other entries may meet it, too.
 ///
 /// The *texts* of an entry are its line, the values of its metadata, and the quoted strings in these with their escapes
-/// decoded, to a depth of [`DECODINGS_MAX`]. Each text ends with an added newline. The case of ASCII letters does not matter.
+/// decoded, to a depth of [`DECODINGS_MAX`]. So are the line and the values [with plain letters](crate::escapes::with_plain_letters).
+/// Each text ends with an added newline. The case of ASCII letters does not matter.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Condition {
     /// The entry meets all of these conditions.

@@ -8,6 +8,7 @@ pub mod batch;
 pub mod captures;
 pub mod codec;
 pub mod condition;
+pub mod escapes;
 pub mod format;
 pub mod id;
 pub mod ledger;

@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
 use logmesh_base::condition::{DECODINGS_MAX, FieldSource};
+use logmesh_base::escapes::{has_escaped_letters, with_plain_letters};
 use logmesh_base::varint::take_bytes;
 use memchr::{memchr, memchr2_iter};
 use twox_hash::XxHash3_64;
@@ -119,6 +120,17 @@ impl IndexBuilder {
     /// Whether [`IndexBuilder::add_column`] leaves the letters of these values to [`IndexBuilder::add_letters`], as for lines.
     pub(crate) fn needs_letters(values: Values<'_>) -> bool {
         values.buffer.len() >= TEXT_BYTES_MIN * values.len()
+    }
+
+    /// Adds the decoded form of the lines and the metadata that have escaped letters. Returns their rows.
+    pub(crate) fn add_escaped(&mut self, lines: Values<'_>, rows: &Rows<'_>) -> Vec<u32> {
+        let mut add = |text: &[u8]| with_plain_letters(text).map(|text| self.add_part(&text)).is_some();
+        let mut is_escaped = Vec::from_iter(rows.metadata.iter().map(|metadata| has_escaped_letters(metadata)));
+        for (mut rest, is_escaped) in rows.metadata.iter().copied().zip(&mut is_escaped).filter(|(_, is)| **is) {
+            *is_escaped = std::iter::from_fn(|| take_bytes(&mut rest).ok()).filter(|text| add(text)).count() > 0;
+        }
+        let in_metadata = |row: u32| rows.metadata_at.get(row as usize).is_some_and(|at| is_escaped[*at as usize]);
+        (0..).zip(lines.iter()).filter(|(row, line)| add(line) || in_metadata(*row)).map(|(row, _)| row).collect()
     }
 
     /// Adds the metadata of a block whose lines were added, and begins the next block.

@@ -1,17 +1,18 @@
 //! Finds a phrase in lines that have escaped its characters, by decoding these lines.
 //!
-//! An index has the terms of a line and of its decoded strings, but knows nothing of URLs. The characters on which its keys
-//! rely are therefore *fixed*: they count as escaped only in a quoted string. Encoders of URLs leave letters and digits as
-//! they are (RFC 3986, section 2.3).
+//! The characters on which the keys of an index rely are *fixed*: they count as escaped only where the index has decoded them.
+//! It does so in quoted strings, and in the rare lines that [have escaped letters](has_escaped_letters).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use logmesh_base::condition::Condition;
+use logmesh_base::escapes::{JOINERS, has_escaped_letters, is_plain, without_backslashes, without_percents};
 use logmesh_base::rows::Literal;
 use logmesh_template::regexes::LineRegex;
-use memchr::{memchr, memmem};
+use memchr::memmem;
 
-use super::{Phrase, is_plain};
+use super::Phrase;
 
 /// The search for a phrase in the lines with one kind of escape.
 #[derive(Debug)]
@@ -22,6 +23,8 @@ pub(crate) struct Escaped {
     pub(crate) literals: Vec<Literal>,
     /// The condition of the phrase.
     pub(crate) condition: Condition,
+    /// Whether only lines with escaped letters match.
+    pub(crate) needs_letters: bool,
     regex: Arc<LineRegex>,
     fixed: Fixed,
 }
@@ -46,13 +49,15 @@ impl Phrase<'_> {
             vec![in_any_case(&format!("{before}+{after}"))]
         });
         let kinds = [
-            (r"\u00", Some(ascii_escapes(text))),
-            ("%", text.contains(|letter| !fixed.has(letter)).then(|| longest.clone())),
-            (r"\x", text.contains(|letter| !is_plain(letter) && letter != '/').then_some(longest)),
-            ("+", joined),
+            (r"\u00", false, Some(ascii_escapes(text))),
+            ("%", false, text.contains(|letter| !fixed.has(letter)).then(|| longest.clone())),
+            ("%", true, text.contains(|letter| fixed.has(letter)).then(|| fixed.url_escapes(text))),
+            (r"\x", false, text.contains(|letter| !is_plain(letter) && letter != '/').then_some(longest)),
+            ("+", false, joined),
         ];
-        let search = |(sign, literals): (&'static str, Option<Vec<Literal>>)| {
-            Some(Escaped { sign, literals: literals?, condition: condition.clone(), regex: regex.clone(), fixed })
+        let search = |(sign, needs_letters, literals): (&'static str, bool, Option<Vec<Literal>>)| {
+            let (literals, condition, regex) = (literals?, condition.clone(), regex.clone());
+            Some(Escaped { sign, literals, condition, needs_letters, regex, fixed })
         };
         kinds.into_iter().filter_map(search).collect()
     }
@@ -79,57 +84,21 @@ impl Phrase<'_> {
 impl Escaped {
     /// Returns whether a line has one of the literals, and the phrase once it is decoded.
     pub(crate) fn matches(&self, line: &[u8]) -> bool {
+        if self.needs_letters && !has_escaped_letters(line) {
+            return false;
+        }
         let lower = line.to_ascii_lowercase();
         if !self.literals.is_empty() && self.literals.iter().all(|it| memmem::find(&lower, &it.text).is_none()) {
             return false;
         }
-        let text = self.without_backslashes(line);
-        let has_phrase = |plus: u8| self.regex.is_match(as_text(&self.without_percents(&text, plus)).as_bytes());
+        self.is_in(line, &|letter| self.fixed.has(letter))
+            || (has_escaped_letters(line) && self.is_in(line, &|_| false))
+    }
+
+    fn is_in(&self, line: &[u8], is_fixed: &impl Fn(char) -> bool) -> bool {
+        let text = without_backslashes(line, is_fixed);
+        let has_phrase = |plus: u8| self.regex.is_match(as_text(&without_percents(&text, plus, is_fixed)).as_bytes());
         has_phrase(b'+') || (text.contains(&b'+') && has_phrase(b' '))
-    }
-
-    /// Decodes the escapes `\u` and `\x`. In a string within a string, they have several backslashes.
-    fn without_backslashes(&self, line: &[u8]) -> Vec<u8> {
-        let (mut out, mut rest) = (Vec::with_capacity(line.len()), line);
-        let quote = memchr(b'"', line).unwrap_or(line.len());
-        while let Some(at) = memchr(b'\\', rest) {
-            let count = rest[at..].iter().take_while(|byte| **byte == b'\\').count();
-            let (before, after) = rest.split_at(at + count);
-            let is_quoted = quote < line.len() - after.len();
-            let character = character(after).filter(|(letter, _)| is_quoted || !self.fixed.has(*letter));
-            let byte = after.strip_prefix(b"x").and_then(byte).filter(|byte| !is_plain(char::from(*byte)));
-            let (decoded, len) = match (character, byte) {
-                (Some((letter, len)), _) => (letter.to_string().into_bytes(), len),
-                (None, Some(byte)) => (vec![byte], 3),
-                (None, None) => (Vec::new(), 0),
-            };
-            // Each level of strings doubles the backslashes. Further ones are text.
-            let own = if len == 0 { 0 } else { 1 << count.trailing_zeros() };
-            out.extend_from_slice(&before[..before.len() - own]);
-            out.extend(decoded);
-            rest = &after[len..];
-        }
-        out.extend_from_slice(rest);
-        out
-    }
-
-    /// Decodes the escapes of a URL, and of a URL within it. `plus` replaces each plus that is not escaped.
-    fn without_percents(&self, mut rest: &[u8], plus: u8) -> Vec<u8> {
-        let mut out = Vec::with_capacity(rest.len());
-        while let Some(first) = rest.first() {
-            let escape = |sign: &[u8]| {
-                let byte = byte(rest.strip_prefix(sign)?).filter(|byte| !self.fixed.has(char::from(*byte)))?;
-                Some((byte, sign.len() + 2))
-            };
-            let (decoded, len) = match first {
-                b'%' => escape(b"%25").or_else(|| escape(b"%")).unwrap_or((b'%', 1)),
-                b'+' => (plus, 1),
-                other => (*other, 1),
-            };
-            out.push(decoded);
-            rest = &rest[len..];
-        }
-        out
     }
 }
 
@@ -144,6 +113,14 @@ impl Fixed {
 
     fn has(self, letter: char) -> bool {
         letter.is_ascii_alphanumeric() || (self.has_joiners && JOINERS.contains(&letter))
+    }
+
+    /// Returns the starts of the escapes of a URL for the fixed characters of a text, also if these are escaped again.
+    fn url_escapes(self, text: &str) -> Vec<Literal> {
+        let letters = text.bytes().filter(|byte| self.has(char::from(*byte)));
+        let cases = letters.flat_map(|byte| [byte.to_ascii_uppercase(), byte.to_ascii_lowercase()]);
+        let starts = cases.map(|case| format!("%{}", case >> 4)).chain(["%25", r"%\", r"%2\"].map(str::to_owned));
+        BTreeSet::from_iter(starts).into_iter().map(|text| Literal { text: text.into(), ignore_case: false }).collect()
     }
 }
 
@@ -175,24 +152,6 @@ fn in_any_case(text: &str) -> Literal {
     Literal { text: text.to_ascii_lowercase().into(), ignore_case: true }
 }
 
-/// Reads the rest of an escape `\u` after its backslash. Returns the character and the number of bytes.
-fn character(text: &[u8]) -> Option<(char, usize)> {
-    let unit = |at: usize| {
-        let digits = text.get(at..)?.strip_prefix(b"u")?;
-        Some(u16::from_be_bytes([byte(digits)?, byte(digits.get(2..)?)?]))
-    };
-    let first = unit(0)?;
-    let next = UNIT_BYTES + text[UNIT_BYTES..].iter().take_while(|byte| **byte == b'\\').count();
-    let letter = char::decode_utf16([first].into_iter().chain(unit(next))).next()?.ok()?;
-    Some((letter, if letter.len_utf16() == 1 { UNIT_BYTES } else { next + UNIT_BYTES }))
-}
-
-/// Reads the two hexadecimal digits at the start of a text.
-fn byte(text: &[u8]) -> Option<u8> {
-    let [high, low] = text.first_chunk()?.map(|digit| char::from(digit).to_digit(16));
-    u8::try_from(high? << 4 | low?).ok()
-}
-
 /// Reads bytes as UTF-8, and those that are not valid in it as Latin-1.
 fn as_text(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
@@ -203,10 +162,6 @@ fn as_text(bytes: &[u8]) -> String {
     text
 }
 
-/// The signs within ids and addresses. Few encoders of URLs escape them.
-const JOINERS: [char; 3] = ['-', '.', '_'];
-/// Length of an escape `\u` without its backslash.
-const UNIT_BYTES: usize = 5;
 /// Minimum length of a run of letters for which an index has a key.
 const RUN_BYTES_MIN: usize = 3;
 /// The same for a number.

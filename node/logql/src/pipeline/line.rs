@@ -165,7 +165,10 @@ impl Pattern {
             literals.clear();
         }
         let escape = match self {
-            Pattern::Escaped(escaped, _) => Some(rows::Escape { sign: escaped.sign, condition: &escaped.condition }),
+            Pattern::Escaped(escaped, _) => {
+                let Escaped { sign, condition, needs_letters, .. } = &**escaped;
+                Some(rows::Escape { sign, condition, needs_letters: *needs_letters })
+            }
             Pattern::Needle(_) | Pattern::Regex(..) | Pattern::Shape(..) | Pattern::Ip(..) => None,
         };
         rows::LinePattern { literals, confirm, automaton, escape }

@@ -19,6 +19,8 @@ struct Test<'a> {
 struct Pattern<'a> {
     /// The sign of an escape that every matching line has.
     sign: Option<Text>,
+    /// Whether only lines with escaped letters match.
+    needs_letters: bool,
     literals: Vec<Text>,
     confirm: Option<&'a LineCheck<'a>>,
     automaton: Option<&'a dyn Automaton>,
@@ -62,19 +64,26 @@ impl<'a> LineFilter<'a> {
         self.0.iter().filter(|test| !test.negative && !test.in_metadata).all(|test| test.patterns.iter().any(may_match))
     }
 
-    /// Returns the rows of `rows` whose lines pass.
-    pub(crate) fn select(&self, block: &Block<'_>, row_count: usize, mut rows: RowSet) -> Result<RowSet, BlockError> {
+    /// Returns the rows of `rows` whose lines pass. Only the rows `escaped` may have escaped letters.
+    pub(crate) fn select(
+        &self,
+        block: &Block<'_>,
+        row_count: usize,
+        mut rows: RowSet,
+        escaped: &RowSet,
+    ) -> Result<RowSet, BlockError> {
         for test in &self.0 {
             if rows.is_empty() {
                 break;
             }
             let mut matching = RowSet::none();
-            for pattern in &test.patterns {
-                matching = matching.union(pattern.select(block, row_count, &rows)?);
+            for pattern in test.patterns_for(escaped) {
+                let listed = pattern.needs_letters.then(|| rows.clone().intersection(escaped.clone()));
+                matching = matching.union(pattern.select(block, row_count, listed.as_ref().unwrap_or(&rows))?);
             }
             if test.in_metadata {
                 let others = rows.clone().difference(matching.clone(), row_count);
-                matching = matching.union(test.select_by_metadata(block, others)?);
+                matching = matching.union(test.select_by_metadata(block, others, escaped)?);
             }
             rows = if test.negative { rows.difference(matching, row_count) } else { matching };
         }
@@ -82,7 +91,13 @@ impl<'a> LineFilter<'a> {
     }
 }
 
-impl Test<'_> {
+impl<'a> Test<'a> {
+    /// Returns the patterns that can match in a block in which the rows `escaped` may have escaped letters.
+    fn patterns_for(&self, escaped: &RowSet) -> impl Iterator<Item = &Pattern<'a>> {
+        let has_letters = !escaped.is_empty();
+        self.patterns.iter().filter(move |pattern| has_letters || !pattern.needs_letters)
+    }
+
     fn matches(&self, text: &[u8]) -> bool {
         self.patterns.iter().any(|pattern| pattern.matches(text))
     }
@@ -93,8 +108,8 @@ impl Test<'_> {
     }
 
     /// Returns the rows of `rows` whose metadata matches.
-    fn select_by_metadata(&self, block: &Block<'_>, rows: RowSet) -> Result<RowSet, BlockError> {
-        let needles = self.patterns.iter().flat_map(Pattern::rare_texts).map(|text| &text.needle);
+    fn select_by_metadata(&self, block: &Block<'_>, rows: RowSet, escaped: &RowSet) -> Result<RowSet, BlockError> {
+        let needles = self.patterns_for(escaped).flat_map(Pattern::rare_texts).map(|text| &text.needle);
         let are_certain = self.patterns.iter().all(|pattern| !pattern.rare_texts().is_empty());
         let needles = if are_certain { needles.collect() } else { Vec::new() };
         block.find_metadata(&needles, rows, &|metadata| self.matches_metadata(metadata))
@@ -105,7 +120,8 @@ impl<'a> Pattern<'a> {
     fn new(pattern: &'a LinePattern<'a>) -> Self {
         let literals = pattern.literals.iter().map(Text::new).collect();
         let sign = pattern.escape.map(|escape| Text::new(&Literal { text: escape.sign.into(), ignore_case: false }));
-        Self { sign, literals, confirm: pattern.confirm.as_ref(), automaton: pattern.automaton }
+        let needs_letters = pattern.escape.is_some_and(|escape| escape.needs_letters);
+        Self { sign, needs_letters, literals, confirm: pattern.confirm.as_ref(), automaton: pattern.automaton }
     }
 
     /// Returns texts of which every match has one.
@@ -114,8 +130,9 @@ impl<'a> Pattern<'a> {
     }
 
     fn matches(&self, line: &[u8]) -> bool {
+        // Confirming that a line has no escaped letters is faster than searching it for the literals.
         self.sign.as_ref().is_none_or(|sign| sign.is_in(line))
-            && (self.literals.is_empty() || self.literals.iter().any(|text| text.is_in(line)))
+            && (self.needs_letters || self.literals.is_empty() || self.literals.iter().any(|text| text.is_in(line)))
             && self.confirm.is_none_or(|confirm| confirm(line))
     }
 

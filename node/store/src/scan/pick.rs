@@ -70,7 +70,8 @@ impl Search<'_> {
             && let Some(inner) = block.unwrapped(selected, wrapped)?
         {
             let tests = wrapped.tests();
-            let passing = LineFilter::new(&tests).select(&inner.text, inner.row_count(), inner.rows.clone())?;
+            let passing =
+                LineFilter::new(&tests).select(&inner.text, inner.row_count(), inner.rows.clone(), &RowSet::All)?;
             return inner.excerpts(&passing, (wrapped.outer().unwrap_or(shorten), wrapped.inner()), detached);
         }
         block.excerpts(selected, shorten, detached)

@@ -2,6 +2,7 @@
 //! much faster than parsing it.
 
 use logmesh_base::condition::Condition;
+use logmesh_base::escapes::has_escaped_letters;
 use logmesh_base::record::Labels;
 use memchr::memchr_iter;
 use memchr::memmem::Finder;
@@ -58,7 +59,7 @@ impl<'a> Sieve<'a> {
     /// Whether `text` has an escape that can stand for a part of a text of the condition.
     fn may_hide_text(&self, text: &[u8]) -> bool {
         let is_plain = |at: usize| self.are_plain && text.get(at + 1).is_some_and(|next| PLAIN_ESCAPES.contains(next));
-        !memchr_iter(b'\\', text).all(is_plain)
+        !memchr_iter(b'\\', text).all(is_plain) || has_escaped_letters(text)
     }
 
     fn compile(&mut self, condition: &'a Condition) -> Option<Test> {

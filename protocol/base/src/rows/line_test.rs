@@ -42,6 +42,8 @@ pub struct Escape<'a> {
     pub sign: &'static str,
     /// Every matching entry meets this condition. An index has no keys for escapes, so it replaces the literals there.
     pub condition: &'a Condition,
+    /// Whether only lines [with escaped letters](crate::escapes::has_escaped_letters) match. Blocks list these.
+    pub needs_letters: bool,
 }
 
 /// Reads a line byte by byte, and then tells whether it matches. Everything that was read so far determines the state, a
