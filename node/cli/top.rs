@@ -110,6 +110,10 @@ impl Top {
                 searching.translate(&format!("{}:*", quote(&self.field)), &selected)
             }
             Ok(Expr::Log(log)) if log.stages.iter().any(is_parser) => Ok(format!("{log} | {field}!=\"\"")),
+            // The node must know the key, because a line can have others with its label. `@user` would also select `user`.
+            _ if field != self.field && field != DETECTED_LEVEL && !self.field.starts_with('@') => {
+                searching.translate(&format!("-{}:=\"\"", quote(&self.field)), &selected)
+            }
             Ok(_) | Err(_) => searching.translate(&format!("-{field}:=\"\""), &selected),
         }
     }

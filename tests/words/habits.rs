@@ -22,6 +22,14 @@ fn habitual_searches_find_escaped_lines_and_any_field() {
             let found = top(field);
             wrong.extend((found != json!([[value, COPIES]])).then(|| format!("{state}: top {field} is {found}")));
         }
+        for (field, value) in [("acct.no", "1"), ("acct_no", "2")] {
+            let found = top(field);
+            let lines = if value == "1" { 2 * COPIES } else { COPIES };
+            let is_right = found.as_array().is_some_and(|found| found.contains(&json!([value, lines])));
+            wrong.extend((!is_right).then(|| format!("{state}: top {field} is {found}")));
+        }
+        let first = count(&mesh.client(0), &format!(r#"{ALL} | json | __error__="" | acct_no=~"1|3|6""#));
+        wrong.extend((first != 4 * COPIES).then(|| format!("{state}: json reads the first key in {first} lines")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
@@ -131,6 +139,11 @@ const LINES: &[(&str, &str)] = &[
     ("gson", r#"{"m":"item\u003d77 \u0070ostgres"}"#),
     ("url", "GET /find?q=red+shoes&to=bob%40example.org&in=M%C3%BCnchen"),
     ("percent", "GET /find?q=%6Dem%63ached&from=10%2E9%2E8%2E7"),
+    ("dotted", r#"{"acct.no":1,"acct_no":2}"#),
+    ("plain", r#"{"acct_no":3,"acct":{"no":4},"acct-no":5}"#),
+    ("nested", r#"{"acct":{"no":6},"acct.no":7}"#),
+    ("keys", "acct.no=8 acct_no=9"),
+    ("single", r#"{"acct_no":1}"#),
     ("hclog", r#"{"@module":"core","@message":"loaded","user name":"Ann Lee","json":true}"#),
     ("chinese", r#"{"用户":"失败","\u72b6\u6001":"失败","订单":{"编号":7}}"#),
     ("russian", "город=Москва улица=Тверская"),
@@ -171,6 +184,16 @@ const SEARCHES: &[(&str, &str)] = &[
     ("example.org -bob@example.org", "dotnet"),
     ("memcached 10.9.8.7", "percent"),
     ("find -memcached", "url"),
+    ("acct.no:1", "dotted single"),
+    ("acct.no:(2 OR 3 OR 5 OR 6 OR 9)", ""),
+    ("acct.no:>3", "plain nested keys"),
+    ("acct_no:(2 OR 3 OR 9)", "dotted plain keys"),
+    ("acct_no:1", "single"),
+    ("acct-no:5", "plain"),
+    ("acct.no:* -acct.no:4", "dotted nested keys single"),
+    ("acct.no:1 acct_no:2", "dotted"),
+    ("acct.no:1 OR acct_no:9", "dotted keys single"),
+    ("acct_no:>1 -acct.no:>3", "dotted"),
     ("@module:core", "hclog"),
     ("module:core", "hclog"),
     ("@status:503", "failed"),

@@ -44,7 +44,7 @@ fn rewritten(log: &LogExpr, reads_access: bool) -> Option<LogExpr> {
                 }
                 stages.push(Stage::LineFilter(without_words(filter)));
             }
-            Stage::Fields => {
+            Stage::Fields(_) => {
                 let logfmt = Stage::Logfmt { strict: false, keep_empty: false, fields: Vec::new() };
                 stages.extend(reads_access.then(|| Stage::Regexp(ACCESS.to_owned())));
                 stages.extend([Stage::Json(Vec::new()), logfmt, drop_labels(&[ERROR, ERROR_DETAILS])]);

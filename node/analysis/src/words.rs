@@ -5,6 +5,7 @@
 
 mod kind;
 mod read;
+mod spellings;
 mod translate;
 
 use logmesh_logql::{CompareOp, LogExpr, Phrase, Quantity, label_of};
@@ -62,7 +63,7 @@ pub enum Test {
     Text(String),
     /// The line has a match of this regular expression.
     Wildcard(String),
-    /// A label, metadata or a parsed field has this value.
+    /// The label, metadata or parsed field that [`label_of`] gives for this key has this value.
     Field(String, Value),
     /// Like [`Test::Field`], for a label that all searched streams have.
     Label(String, Value),
@@ -117,7 +118,10 @@ impl Words {
         }
         let mut words = read::words(text)?;
         match words.terms_mut().iter().map(|term| term.tests.len()).sum::<usize>() {
-            ..=TERMS_MAX => Ok(words),
+            ..=TERMS_MAX => {
+                spellings::tell_apart(&mut words);
+                Ok(words)
+            }
             count if count > 2 * words.clauses.len() && text.contains("OR") => Err(WordsError::TooManyTerms),
             _ => Ok(Self::phrase(text)),
         }
@@ -256,15 +260,23 @@ impl Test {
             && ((label == key && !key.is_empty()) || label.contains(|letter: char| letter != '_'))
             && !RESERVED.contains(&label.as_str());
         match is_usable {
-            true => Self::Field(label, value),
-            false => Self::Key(key.splitn(KEYS_MAX, '.').map(str::to_owned).collect(), value),
+            true => Self::Field(key.to_owned(), value),
+            false => Self::of_path(key, value),
         }
+    }
+
+    /// Like [`Test::of_key`], but the field gets a label of its own.
+    fn of_path(key: &str, value: Value) -> Self {
+        Self::Key(key.splitn(KEYS_MAX, '.').map(str::to_owned).collect(), value)
     }
 
     /// Returns this test for the other usual cases of its field's name, such as `Status` and `STATUS` for `status`.
     pub fn other_cases(&self) -> Vec<Self> {
         let in_case = |case: &fn(&str) -> String| match self {
-            Self::Field(name, value) => Some(Self::Field(case(name), value.clone())),
+            Self::Field(key, value) => {
+                let name = label_of(key);
+                Some(case(&name)).filter(|other| *other != name).map(|other| Self::Field(other, value.clone()))
+            }
             Self::Key(keys, value) => Some(Self::Key(keys.iter().map(|key| case(key)).collect(), value.clone())),
             Self::Text(_) | Self::Wildcard(_) | Self::Label(..) | Self::Item(..) => None,
         };

@@ -122,11 +122,15 @@ impl Add {
         let query = searching.translate_aloud(&self.query)?;
         let Ok(Expr::Log(mut log)) = parse(&query) else { return Ok(query) };
         for field in self.fields() {
-            let Ok(Expr::Log(mut other)) = parse(&searching.translate(&format!("{}:*", quote(field)), "")?) else {
+            let Ok(Expr::Log(other)) = parse(&searching.translate(&format!("{}:*", quote(field)), "")?) else {
                 continue;
             };
-            other.stages.retain(|stage| !stage.is_filter() && (*stage != Stage::Fields || !log.stages.contains(stage)));
-            log.stages.append(&mut other.stages);
+            for stage in other.stages.into_iter().filter(|stage| !stage.is_filter()) {
+                match stage {
+                    Stage::Fields(keys) => log.add_fields(keys),
+                    stage => log.stages.push(stage),
+                }
+            }
         }
         Ok(log.to_string())
     }

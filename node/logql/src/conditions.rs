@@ -164,7 +164,7 @@ fn may_fail(stage: &Stage) -> bool {
     match stage {
         Stage::Json(_) | Stage::Logfmt { .. } | Stage::Unpack | Stage::LineFormat(_) | Stage::LabelFormat(_) => true,
         Stage::LabelFilter(filter) | Stage::LabelsOrWords(Some(filter), _) => compares(filter),
-        Stage::Pattern(_) | Stage::Regexp(_) | Stage::Fields | Stage::LabelsOrWords(None, _) => false,
+        Stage::Pattern(_) | Stage::Regexp(_) | Stage::Fields(_) | Stage::LabelsOrWords(None, _) => false,
         Stage::LineFilter(_) | Stage::Decolorize | Stage::Drop(_) | Stage::Keep(_) => false,
     }
 }

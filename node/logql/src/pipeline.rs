@@ -11,6 +11,7 @@ mod live;
 mod logfmt;
 mod numbered;
 mod reader;
+mod rivals;
 mod step;
 mod value_automaton;
 
@@ -276,7 +277,7 @@ impl NeededLabels {
             Stage::LineFilter(_)
             | Stage::Json(_)
             | Stage::Logfmt { .. }
-            | Stage::Fields
+            | Stage::Fields(_)
             | Stage::LabelsOrWords(None, _)
             | Stage::Pattern(_)
             | Stage::Regexp(_)

@@ -154,7 +154,7 @@ fn parsers(stages: &[Stage]) -> Vec<&'static str> {
     let logfmt = stages.iter().any(|stage| matches!(stage, Stage::Logfmt { .. }));
     let others = stages
         .iter()
-        .any(|stage| matches!(stage, Stage::Pattern(_) | Stage::Regexp(_) | Stage::Unpack | Stage::Fields));
+        .any(|stage| matches!(stage, Stage::Pattern(_) | Stage::Regexp(_) | Stage::Unpack | Stage::Fields(_)));
     let named = [("json", json), ("logfmt", logfmt)].into_iter();
     named.filter(|(_, is_named)| *is_named || !(json || logfmt || others)).map(|(name, _)| name).collect()
 }

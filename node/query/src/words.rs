@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use logmesh_analysis::words::{Term, Test, Value, Words};
 use logmesh_api::words::Translation;
-use logmesh_logql::{LineFilter, LineOp, LinePattern, LogExpr, MatchOp, Matcher, QueryParams, Stage, Stream};
+use logmesh_logql::{LineFilter, LineOp, LinePattern, LogExpr, MatchOp, Matcher, QueryParams, Stage, Stream, label_of};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::record::DETECTED_LEVEL;
 use logmesh_protocol::time::TimeRange;
@@ -52,7 +52,8 @@ impl<'a> WordSearch<'a> {
     }
 
     fn query(&self, words: &Words) -> Result<LogExpr, QueryError> {
-        let computes = |stage: &Stage| !matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(_) | Stage::Fields);
+        let computes =
+            |stage: &Stage| !matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(_) | Stage::Fields(_));
         let is_in_text = |name: &str| {
             let is_label = self.labels.as_ref().is_none_or(|labels| labels.contains(name));
             !is_label && !name.starts_with(DETECTED_LEVEL) && !self.within.stages.iter().any(computes)
@@ -100,9 +101,10 @@ impl<'a> WordSearch<'a> {
         let mut is_known = self.finds(&Words::of(term.presence())).await?;
         // With its value, the search for a known field can skip blocks.
         let tests = if is_known { term.tests.clone() } else { term.presence() };
-        if let Some(test @ Test::Field(name, _)) = tests.iter().find(|test| test.value().is_some())
-            && name != DETECTED_LEVEL
+        if let Some(test @ Test::Field(key, _)) = tests.iter().find(|test| test.value().is_some())
+            && key != DETECTED_LEVEL
         {
+            let name = &label_of(key);
             is_known |= self.add_spellings(term, name, test).await?;
             is_known |= self.find_colours(name, test).await?;
         }
@@ -123,7 +125,7 @@ impl<'a> WordSearch<'a> {
         let parsed = streams.iter().flat_map(|stream| &stream.entries).flat_map(|entry| &entry.parsed);
         let mut names = BTreeSet::from_iter(parsed.map(|(other, _)| other).chain(self.labels.iter().flatten()));
         names.retain(|other| other.trim_start_matches('_').eq_ignore_ascii_case(name.trim_start_matches('_')));
-        let values = term.tests.iter().filter(|test| matches!(test, Test::Field(other, _) if other == name));
+        let values = term.tests.iter().filter(|test| matches!(test, Test::Field(key, _) if label_of(key) == name));
         let values = Vec::from_iter(values.filter_map(Test::value).cloned());
         for other in names.iter().filter(|other| other.as_str() != name) {
             term.tests.extend(values.iter().map(|value| Test::Field((*other).clone(), value.clone())));
@@ -173,7 +175,8 @@ impl<'a> WordSearch<'a> {
         if self.labels.is_none() {
             self.labels = Some(self.list(None, None).await?);
         }
-        let Test::Field(name, value) = &*test else { return Ok(()) };
+        let Test::Field(key, value) = &*test else { return Ok(()) };
+        let name = &label_of(key);
         let lacking = Matcher { name: name.clone(), op: MatchOp::Equal, value: String::new() };
         if self.labels.as_ref().is_some_and(|labels| labels.contains(name))
             && self.list(Some(lacking), None).await?.is_empty()
@@ -223,7 +226,7 @@ impl<'a> WordSearch<'a> {
 
 /// Removes colour codes before the parser `fields`. The filters before it can still use the index.
 fn remove_colours(query: &mut LogExpr) {
-    if let Some(at) = query.stages.iter().position(|stage| *stage == Stage::Fields) {
+    if let Some(at) = query.stages.iter().position(|stage| matches!(stage, Stage::Fields(_))) {
         query.stages.insert(at, Stage::Decolorize);
     }
 }

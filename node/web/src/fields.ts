@@ -54,6 +54,10 @@ export function parseFields(text: string): Found {
       const json = JSON.parse(quoted);
       const lists: Labels = Object.create(null);
       flatten(json, "", fields, lists);
+      // Of several keys with one name, a search for this name reads the one that is spelt like it.
+      for (const [key, value] of Object.entries(json))
+        if (key in fields && typeof value !== "object" && fields[key] !== String(value))
+          [fields[key], parser] = [String(value), "fields"];
       return { parser, fields, lists, isWhole: true, json };
     } catch {
       // The line only looks like JSON.
@@ -68,13 +72,19 @@ export function parseFields(text: string): Found {
   const access = parseAccess(text);
   const pairs = access?.rest ?? text;
   let isWhole = !pairs.replace(PAIR, "").trim();
-  for (const [, name, value] of pairs.matchAll(PAIR)) {
-    if (labelName(name) in fields) isWhole = false;
-    else if (!access || !NO_PAIR.test(labelName(name)))
-      fields[labelName(name)] = value[0] === '"' ? unquote(value) : value;
+  let parser: Parser = "logfmt";
+  const keys = new Set<string>();
+  for (const [, key, value] of pairs.matchAll(PAIR)) {
+    const name = labelName(key);
+    const replaces = name in fields && key === name && !keys.has(key);
+    keys.add(key);
+    if (name in fields) isWhole = false;
+    if (replaces) parser = "fields";
+    if (replaces || !(name in fields || (access && NO_PAIR.test(name))))
+      fields[name] = value[0] === '"' ? unquote(value) : value;
   }
   if (access) return { parser: "fields", fields: { ...fields, ...access.fields }, isWhole: access.isWhole, json: null };
-  return { parser: Object.keys(fields).length ? "logfmt" : null, fields, isWhole, json: null };
+  return { parser: Object.keys(fields).length ? parser : null, fields, isWhole, json: null };
 }
 
 function flatten(value: Record<string, unknown>, prefix: string, into: Labels, lists: Labels): void {

@@ -20,7 +20,7 @@ pub(super) fn told_apart(parsed: &[(String, String)], forms: &[&[u8]]) -> Vec<(S
         let spellings = [name.as_str(), name.strip_suffix("_extracted").unwrap_or(name)];
         let mut groups = spellings.iter().flat_map(|name| forms.iter().filter_map(|groups| groups.get(*name)));
         // A stage may have changed the field, or have read it from elsewhere.
-        let Some(group) = groups.find(|group| group[0].value == *value) else {
+        let Some(group) = groups.find(|group| group.iter().any(|it| it.value == *value)) else {
             fields.push((name.clone(), value.clone()));
             continue;
         };

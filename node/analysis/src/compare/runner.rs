@@ -117,7 +117,7 @@ impl SetRunner {
             matcher: StreamMatcher::new(&log.selector)?,
             range,
             filters: prepare(RowPipeline::filtering(&log.stages)?),
-            objects: extractor(FieldSource::Json, Stage::Fields)?,
+            objects: extractor(FieldSource::Json, Stage::Fields(Vec::new()))?,
             texts: extractor(FieldSource::Logfmt, logfmt)?,
             has_keys: log.stages.iter().any(|stage| matches!(stage, Stage::Json(paths) if !paths.is_empty())),
         })

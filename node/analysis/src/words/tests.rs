@@ -33,7 +33,7 @@ fn searches_become_readable_queries() {
         ("a b OR c AND d", r#"|* "a" |* "b" or "c" |* "d""#),
         ("-(a OR b) (c)", r#"!* "a" !* "b" |* "c""#),
         ("status:502 x", r#"|* "x" | fields | status="502""#),
-        ("http.method:get", r#"| fields | http_method=~"(?i)get""#),
+        ("http.method:get", r#"| fields "http.method" | http_method=~"(?i)get""#),
         ("status:(500 OR 5*)", r#"| fields | status="500" or status=~"(?s)5.*""#),
         ("took:>250ms", r#"| fields | took>250ms | __error__="""#),
         ("-n:>5", r#"| fields | n="" or n<=5 | drop __error__, __error_details__"#),
@@ -95,10 +95,10 @@ fn tests_of_fields_are_read() {
         ("ip:10.0.0.0/8", r#"| fields | ip="10.0.0.0/8" or ip=ip("10.0.0.0/8")"#),
         ("level:>=error", r#"| detected_level=~"error|critical|fatal""#),
         ("service:1", r#"| fields | service="1" or service_name="1""#),
-        ("@module:1", r#"| fields | module="1" or _module="1""#),
+        ("@module:1", r#"| fields "@module" | module="1" or _module="1""#),
         (
             r#"user\ name:1 k8s.io/app:\/2 größe:3 5xx_n:4"#,
-            r#"| fields | user_name="1" | k8s_io_app="/2" | gr__e="3" | _5xx_n="4""#,
+            r#"| fields "user name", "k8s.io/app", "größe", "5xx_n" | user_name="1" | k8s_io_app="/2" | gr__e="3" | _5xx_n="4""#,
         ),
     ]);
 }
@@ -110,6 +110,14 @@ fn alternatives_of_words_and_fields_get_a_line_filter_if_it_loses_nothing() {
     for typed in ["a OR host:b", "a OR n:>5", "a OR -n:b", "a OR n:\"\"", "n:1 OR n:2", "-(a OR n:5)"] {
         assert_eq!(narrowed(typed), query(&Words::read(typed).unwrap(), &all_streams()));
     }
+}
+
+#[test]
+fn a_key_joins_the_parser_of_the_query_unless_that_changes_its_filters() {
+    let stages =
+        |within: &str| query(&Words::read("a.b:1").unwrap(), &log(&format!(r#"{{a="b"}} {within}"#))).to_string();
+    assert!(stages(r#"| fields "c.d" | c_d="2""#).ends_with(r#"} | fields "c.d", "a.b" | c_d="2" | a_b="1""#));
+    assert!(stages(r#"| fields | a_b="2""#).ends_with(r#"} | fields | a_b="2" | fields "a.b" | a_b="1""#));
 }
 
 #[test]
@@ -207,7 +215,7 @@ proptest! {
         prop_assert_eq!(&log(&query.to_string()), &query);
         prop_assert!(query.selector.matchers.starts_with(&within.selector.matchers));
         prop_assert!(query.stages.starts_with(&within.stages));
-        let only_filters = |stage: &Stage| stage.is_filter() || matches!(stage, Stage::Fields | Stage::Json(_) | Stage::Logfmt { .. } | Stage::Drop(_));
+        let only_filters = |stage: &Stage| stage.is_filter() || matches!(stage, Stage::Fields(_) | Stage::Json(_) | Stage::Logfmt { .. } | Stage::Drop(_));
         prop_assert!(query.stages.iter().all(only_filters));
     }
 
@@ -215,7 +223,7 @@ proptest! {
     fn text_in_quotes_finds_itself_and_is_no_pattern(text in typed().prop_filter("a value", |text| !text.is_empty())) {
         let words = Words::read(&format!("{0} f:{0}", quote(&text))).unwrap();
         let query = query(&words, &all_streams());
-        let [Stage::LineFilter(phrase), Stage::Fields, Stage::LabelFilter(LabelFilter::Text(value))] = &query.stages[..]
+        let [Stage::LineFilter(phrase), Stage::Fields(_), Stage::LabelFilter(LabelFilter::Text(value))] = &query.stages[..]
         else {
             panic!("{query}")
         };

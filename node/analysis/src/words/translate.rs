@@ -15,6 +15,8 @@ struct Additions {
     matchers: Vec<Matcher>,
     texts: Vec<Stage>,
     needs_parser: bool,
+    /// The keys that are not spelt like their labels.
+    keys: Vec<String>,
     /// The lists and keys that `filters` test, as JSON and logfmt have them.
     paths: Vec<Extraction>,
     pairs: Vec<Extraction>,
@@ -55,7 +57,9 @@ pub fn with_keys<'a>(mut log: LogExpr, keys: impl IntoIterator<Item = &'a str>) 
             added.extract(&keys);
         }
     }
-    log.stages.extend((!added.paths.is_empty() && log.stages.iter().all(Stage::is_filter)).then_some(Stage::Fields));
+    log.stages.extend(
+        (!added.paths.is_empty() && log.stages.iter().all(Stage::is_filter)).then_some(Stage::Fields(Vec::new())),
+    );
     added.apply(log)
 }
 
@@ -113,7 +117,7 @@ fn narrowing(choice: &[Check<'_>], is_in_text: &dyn Fn(&str) -> bool) -> Option<
     let mut alternatives = Vec::new();
     for Check { test, is_negative } in choice {
         let is_own = match test {
-            Test::Field(name, _) => is_in_text(name),
+            Test::Field(key, _) => is_in_text(&label_of(key)),
             Test::Key(keys, _) => is_in_text(&key_label(keys)),
             Test::Text(_) | Test::Wildcard(_) | Test::Label(..) | Test::Item(..) => true,
         };
@@ -136,7 +140,8 @@ impl Additions {
                     add_line_filter(&mut lines, if is_negative { LineOp::NotMatch } else { LineOp::Match }, regex);
                     continue;
                 }
-                Test::Field(name, value) | Test::Label(name, value) => filter(name, value, is_negative),
+                Test::Field(key, value) => filter(&self.choose(key), value, is_negative),
+                Test::Label(name, value) => filter(name, value, is_negative),
                 Test::Key(keys, value) => filter(&self.extract(keys), value, is_negative),
                 Test::Item(path, parts) => self.item_filter(path, parts, is_negative),
             };
@@ -157,6 +162,13 @@ impl Additions {
             (labels, _) => Stage::LabelsOrWords(labels, lines),
         };
         if excludes { self.exclusions.extend([stage, drop_errors()]) } else { self.filters.push(stage) }
+    }
+
+    /// Makes the parser prefer a key to others with its label, and returns this label.
+    fn choose(&mut self, key: &str) -> String {
+        let label = label_of(key);
+        self.keys.extend((label != key && self.keys.iter().all(|known| known != key)).then(|| key.to_owned()));
+        label
     }
 
     /// Extracts the field with these keys, and returns its label.
@@ -194,10 +206,14 @@ impl Additions {
             selector.matchers.clear();
         }
         selector.matchers.append(&mut self.matchers);
-        let may_have_errors = stages.iter().any(|stage| !matches!(stage, Stage::LineFilter(_) | Stage::Fields));
+        let may_have_errors = stages.iter().any(|stage| !matches!(stage, Stage::LineFilter(_) | Stage::Fields(_)));
         let drops_errors = !self.paths.is_empty() || (may_have_errors && (self.compares || self.tests_addresses));
         stages.append(&mut self.texts);
-        stages.extend((self.needs_parser && !stages.contains(&Stage::Fields)).then_some(Stage::Fields));
+        let mut log = LogExpr { selector, stages };
+        if self.needs_parser {
+            log.add_fields(self.keys);
+        }
+        let stages = &mut log.stages;
         stages.extend((!self.paths.is_empty()).then_some(Stage::Json(self.paths)));
         let (has_pairs, fields) = (!self.pairs.is_empty(), self.pairs);
         stages.extend(has_pairs.then_some(Stage::Logfmt { strict: false, keep_empty: false, fields }));
@@ -205,7 +221,7 @@ impl Additions {
         stages.append(&mut self.filters);
         stages.extend(self.compares.then(|| Stage::LabelFilter(text_filter(ERROR, MatchOp::Equal, ""))));
         stages.append(&mut self.exclusions);
-        LogExpr { selector, stages }
+        log
     }
 }
 

@@ -2,6 +2,8 @@
 
 use logmesh_template::units::Nanoseconds;
 
+use crate::label_of;
+
 /// A selector and the pipeline for the lines of the selected streams.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogExpr {
@@ -58,8 +60,9 @@ pub enum Stage {
         /// The labels to extract, or all if the list is empty.
         fields: Vec<Extraction>,
     },
-    /// Extracts labels from a line of JSON, an access log or logfmt, whichever it is. Never sets an error.
-    Fields,
+    /// Extracts labels from a line of JSON, an access log or logfmt, whichever it is. Never sets an error. Of several
+    /// keys with one name, it reads one of these, or else the one that is spelt like the name, or else the first.
+    Fields(Vec<String>),
     /// Extracts labels with a pattern of literals and captures, such as `<method> <path>`.
     Pattern(String),
     /// Extracts labels with the named groups of a regular expression.
@@ -81,6 +84,24 @@ pub enum Stage {
     Drop(Vec<LabelPick>),
     /// Removes all labels except these.
     Keep(Vec<LabelPick>),
+}
+
+impl LogExpr {
+    /// Makes the stages that are added next see the labels of `fields` for these keys. A second such stage is slower, so
+    /// an existing one gets the keys, unless the stages after it may use their labels.
+    pub fn add_fields(&mut self, keys: Vec<String>) {
+        let labels = Vec::from_iter(keys.iter().map(|key| label_of(key)));
+        for stage in self.stages.iter_mut().rev() {
+            if let Stage::Fields(known) = stage {
+                known.retain(|key| !labels.contains(&label_of(key)));
+                return known.extend(keys);
+            }
+            if labels.iter().any(|label| stage.to_string().contains(label)) {
+                break;
+            }
+        }
+        self.stages.push(Stage::Fields(keys));
+    }
 }
 
 impl Stage {
@@ -115,7 +136,7 @@ impl Stage {
             Stage::LineFilter(filter) => !filter.keeps_all(),
             Stage::Json(_)
             | Stage::Logfmt { .. }
-            | Stage::Fields
+            | Stage::Fields(_)
             | Stage::LabelsOrWords(..)
             | Stage::Pattern(_)
             | Stage::Regexp(_)
@@ -130,7 +151,7 @@ impl Stage {
 
     /// Returns whether the stage extracts labels and keeps the line.
     pub fn is_parser(&self) -> bool {
-        matches!(self, Stage::Json(_) | Stage::Logfmt { .. } | Stage::Fields | Stage::Pattern(_) | Stage::Regexp(_))
+        matches!(self, Stage::Json(_) | Stage::Logfmt { .. } | Stage::Fields(_) | Stage::Pattern(_) | Stage::Regexp(_))
     }
 
     /// Returns whether the stage can drop lines.
@@ -150,7 +171,7 @@ impl Stage {
 
     /// Returns whether the stage is an addition to Loki's LogQL, which nodes of older releases cannot read.
     pub fn is_addition(&self) -> bool {
-        *self == Stage::Fields || self.searches_metadata()
+        matches!(self, Stage::Fields(_)) || self.searches_metadata()
     }
 
     /// Returns whether the stage can change the line.
@@ -162,7 +183,7 @@ impl Stage {
             | Stage::Logfmt { .. }
             | Stage::Pattern(_)
             | Stage::Regexp(_)
-            | Stage::Fields
+            | Stage::Fields(_)
             | Stage::LabelFilter(_)
             | Stage::LabelsOrWords(..)
             | Stage::LabelFormat(_)

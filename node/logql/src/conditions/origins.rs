@@ -188,7 +188,7 @@ fn extracted(stage: &Stage, line: Option<&Line>, name: &str) -> Option<Vec<Origi
         Stage::Logfmt { fields, .. } => {
             fields.iter().filter(named).map(|field| member(FieldSource::Logfmt, &field.expression, true)).collect()
         }
-        Stage::Fields => {
+        Stage::Fields(_) => {
             let members = [member(FieldSource::Json, name, false)?, member(FieldSource::Logfmt, name, false)?];
             let captured = if access::NAMES.contains(&name) { part(Place::anywhere())? } else { Vec::new() };
             Some(members.into_iter().chain(captured).collect())

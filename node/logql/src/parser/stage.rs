@@ -30,7 +30,7 @@ impl Parser<'_> {
             Some("decolorize") => return Ok(self.taken(Stage::Decolorize)),
             // Any other word before a comparison operator is a label, even if it is also the name of a stage.
             Some(_) if self.comparison_at(1) => Self::label_filter_stage,
-            Some("fields") => return Ok(self.taken(Stage::Fields)),
+            Some("fields") => Self::fields,
             Some("pattern") => Self::pattern,
             Some("regexp") => Self::regexp,
             Some("line_format") => Self::line_format,
@@ -61,6 +61,17 @@ impl Parser<'_> {
     fn json(&mut self) -> Result<Stage, ParseError> {
         self.take();
         Ok(Stage::Json(self.extractions(|parser, at, path| parser.check(at, parse_path(path)))?))
+    }
+
+    fn fields(&mut self) -> Result<Stage, ParseError> {
+        self.take();
+        let (mut keys, mut has_more) = (Vec::new(), matches!(self.peek(), TokenKind::Text(_)));
+        while has_more {
+            self.count_term()?;
+            keys.push(self.expect_text()?);
+            has_more = self.take_symbol(Symbol::Comma);
+        }
+        Ok(Stage::Fields(keys))
     }
 
     fn logfmt(&mut self) -> Result<Stage, ParseError> {

@@ -128,8 +128,18 @@ impl Pairs {
     }
 
     fn has(&self, name: [&str; 2]) -> bool {
+        self.find(name).is_some()
+    }
+
+    /// Returns the index and the value of the pair whose name has these two parts.
+    fn find(&self, name: [&str; 2]) -> Option<(usize, &str)> {
         let [start, end] = name.map(str::as_bytes);
-        self.of_length(start.len() + end.len()).any(|place| self.name_at(place).split_at(start.len()) == (start, end))
+        let has_name = |place: &(u32, u32, u32)| {
+            (place.1 - place.0) as usize == start.len() + end.len()
+                && self.name_at(place).split_at(start.len()) == (start, end)
+        };
+        let at = self.places.iter().position(has_name)?;
+        Some((at, &self.text[self.places[at].1 as usize..self.places[at].2 as usize]))
     }
 }
 
@@ -149,6 +159,8 @@ pub(crate) struct Fields {
     error: Option<(&'static str, String)>,
     /// Whether a value was left out because an earlier one has its name.
     pub(crate) has_equal_names: bool,
+    /// Whether such a value differs from the earlier one, and its key may do so, too.
+    pub(super) has_rivals: bool,
 }
 
 impl Fields {
@@ -310,6 +322,15 @@ impl RowLabels<'_> {
     /// Returns whether a parser has left out a value, because an earlier one has its name.
     pub fn has_equal_names(&self) -> bool {
         self.fields.has_equal_names
+    }
+
+    /// Changes the label that a parser has extracted for the field `name`, if its value `is_replaced`.
+    pub(super) fn replace_parsed(&mut self, name: &str, is_replaced: impl Fn(&str) -> bool, value: &str) {
+        let name = [name, if self.is_taken(name) { EXTRACTED } else { "" }];
+        if let Some((at, _)) = self.fields.pairs.find(name).filter(|(_, earlier)| is_replaced(earlier)) {
+            self.fields.pairs.push(name, value);
+            self.fields.pairs.places.swap_remove(at);
+        }
     }
 
     /// Sets a label and removes any other label with this name.
@@ -516,7 +537,8 @@ impl FieldSink for Extract<'_, '_> {
         let row = &mut *self.row;
         let taken = row.is_taken(name);
         let name = [name, if taken { EXTRACTED } else { "" }];
-        if row.fields.pairs.has(name) {
+        if let Some((_, earlier)) = row.fields.pairs.find(name) {
+            row.fields.has_rivals |= earlier != value && name[0].contains('_');
             row.fields.has_equal_names = true;
             return;
         }

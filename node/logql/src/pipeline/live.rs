@@ -29,7 +29,7 @@ pub(crate) fn live_stages(stages: &[Stage], output: &Output<'_>, mut needs_line:
             | Stage::Pattern(_)
             | Stage::Regexp(_)
             | Stage::Unpack
-            | Stage::Fields
+            | Stage::Fields(_)
             | Stage::LabelFilter(_)
             | Stage::LabelsOrWords(..)
             | Stage::Drop(_)

@@ -100,7 +100,7 @@ impl NumberedFields {
         let syntax = match stage {
             Stage::Json(fields) if fields.is_empty() => Syntax::Json,
             Stage::Logfmt { strict: false, keep_empty: false, fields } if fields.is_empty() => Syntax::Logfmt,
-            Stage::Fields => Syntax::Any,
+            Stage::Fields(_) => Syntax::Any,
             _ => return None,
         };
         Some(Self { syntax, json: JsonScanner::default(), access: Finder::new(" \""), keys: Keys::new() })
@@ -130,7 +130,8 @@ impl NumberedFields {
             Syntax::Any if self.access.find(line).is_some() => None,
             Syntax::Logfmt | Syntax::Any => keys.read_logfmt(line),
         };
-        read.is_some()
+        // Only the stage `fields` chooses among the keys with one name.
+        read.is_some() && !(matches!(self.syntax, Syntax::Any) && self.has_equal_names())
     }
 
     /// Returns whether a value of the last line was left out because an earlier one has its name.
@@ -382,7 +383,7 @@ mod tests {
                 lines.iter().map(|line| (line.clone(), stream.clone(), metadata.clone()))
             });
             let lines = Vec::from_iter(lines);
-            for stage in [Stage::Json(Vec::new()), logfmt(), Stage::Fields] {
+            for stage in [Stage::Json(Vec::new()), logfmt(), Stage::Fields(Vec::new())] {
                 check(stage, &lines);
             }
         }
@@ -400,7 +401,7 @@ mod tests {
             (many.collect(), KEYS_MAX / 100),
         ] {
             let lines = Vec::from_iter(lines.into_iter().map(|line| (line, vec!["a".to_owned()], Vec::new())));
-            assert_eq!(check(Stage::Fields, &lines), expected, "{}", lines[0].0);
+            assert_eq!(check(Stage::Fields(Vec::new()), &lines), expected, "{}", lines[0].0);
         }
     }
 }

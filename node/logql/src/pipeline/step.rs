@@ -8,7 +8,7 @@ use super::format::{Formats, LineFormat};
 use super::json::{JsonError, JsonScanner, NonFinite, Place, push_sanitized, push_value, sanitized_len};
 use super::labels::{ERROR, ERROR_DETAILS, Extract, FieldSink, RowLabels, TooManyFields, Wanted};
 use super::line::LineTest;
-use super::{escape_sequences, logfmt};
+use super::{escape_sequences, logfmt, rivals};
 use crate::access;
 use crate::ast::{Extraction, LabelPick, Stage};
 use crate::captures::{Matcher, is_captures, read_captures};
@@ -23,7 +23,7 @@ pub(super) enum Step {
     Json,
     JsonPaths { labels: Vec<String>, paths: Vec<Vec<PathStep>> },
     Logfmt { strict: bool, keep_empty: bool, fields: Vec<Extraction> },
-    Fields(Option<Box<Matcher>>),
+    Fields { keys: Vec<String>, access: Option<Box<Matcher>> },
     Pattern(CapturePattern),
     Regexp(Box<Matcher>),
     Unpack,
@@ -123,7 +123,7 @@ impl Step {
             }
             Stage::Pattern(pattern) => Step::Pattern(CapturePattern::new(pattern)?),
             Stage::Regexp(pattern) => Step::Regexp(Box::new(Matcher::regexp(pattern)?)),
-            Stage::Fields => Step::Fields(None),
+            Stage::Fields(keys) => Step::Fields { keys: keys.clone(), access: None },
             Stage::LabelsOrWords(labels, words) => Step::LabelsOrWords(
                 labels.as_ref().map(Filter::new).transpose()?,
                 words.iter().map(LineTest::new).collect::<Result<_, _>>()?,
@@ -163,7 +163,7 @@ impl Step {
             Step::Regexp(regex) => {
                 captures(run, row, |line, extract| regex.captures(line, |name, value| extract.offer(name, value)));
             }
-            Step::Fields(access) => any_fields(access, run, row),
+            Step::Fields { keys, access } => any_fields(keys, access, run, row),
             Step::Unpack => unpack(run, row),
             Step::Decolorize => decolorize(run),
             Step::LineTest(test) => return test.passes(run.scratch.line(run.stored), row.metadata),
@@ -276,9 +276,10 @@ fn logfmt_named(strict: bool, fields: &[Extraction], run: &mut Run<'_>, row: &mu
 }
 
 /// Reads a line as JSON, as an access log or as logfmt. `matcher` is built when a line first needs it.
-fn any_fields(matcher: &mut Option<Box<Matcher>>, run: &mut Run<'_>, row: &mut RowLabels<'_>) {
+fn any_fields(keys: &[String], matcher: &mut Option<Box<Matcher>>, run: &mut Run<'_>, row: &mut RowLabels<'_>) {
     let (had_error, line) = (row.fields.error().is_some(), run.scratch.line(run.stored));
     let (is_object, mut is_access) = (line.trim_ascii_start().starts_with(b"{"), false);
+    row.fields.has_rivals = false;
     let mut extract = Extract { row: &mut *row, wanted: run.wanted };
     let mut pairs = String::new();
     let mut take = |name: &str, value: &str| {
@@ -303,6 +304,9 @@ fn any_fields(matcher: &mut Option<Box<Matcher>>, run: &mut Run<'_>, row: &mut R
         json(NonFinite::Offered, run, row);
     } else if !is_access {
         logfmt_all(false, false, run, row);
+    }
+    if row.fields.has_rivals {
+        rivals::choose(if is_access { pairs.as_bytes() } else { run.scratch.line(run.stored) }, keys, row);
     }
     if !had_error {
         row.fields.clear_error();

@@ -104,7 +104,7 @@ impl NeededFields {
             let uses = (first..).zip(uses).filter(|_| is_read);
             uses.map(|(label, (name, used))| Some((name.clone(), need(syntax, label, used)?))).collect::<Option<_>>()
         };
-        let has_fields = uses.parsers.contains(&Stage::Fields);
+        let has_fields = uses.parsers.iter().any(|parser| matches!(parser, Stage::Fields(_)));
         let json: BTreeMap<String, ValueNeed> = needs(Syntax::Json, 0, &uses.fields, has_json || has_fields)?;
         let obstacle = need(Syntax::Json, uses.fields.len() + uses.metadata.len(), &Use::default())?;
         let captures = match &uses.parsers[..] {

@@ -126,7 +126,7 @@ pub(super) fn split(work: &Work) -> Vec<Work> {
     for leaf in leaves {
         let log = &leaf.aggregation.log;
         let mut unchanged = log.stages[..unchanged(&log.stages)].iter();
-        let captures = unchanged.find(|stage| matches!(stage, Stage::Pattern(_) | Stage::Regexp(_) | Stage::Fields));
+        let captures = unchanged.find(|stage| matches!(stage, Stage::Pattern(_) | Stage::Regexp(_) | Stage::Fields(_)));
         let way = (line_filters(log).collect::<Vec<_>>(), captures);
         way_of.push(ways.iter().position(|other| *other == way).unwrap_or_else(|| {
             ways.push(way);

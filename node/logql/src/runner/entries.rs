@@ -80,8 +80,9 @@ impl EntryReader {
             Implied::Names(_) | Implied::All => Some(Output::All),
         };
         let (is_implied, only_filter) = (output.is_some(), |stages: &[Stage]| stages.iter().all(Stage::is_filter));
+        let any_fields = Stage::Fields(Vec::new());
         let (stages, last) = match (output, stages.split_last()) {
-            (Some(output), _) => (stages, Some((&Stage::Fields, output))),
+            (Some(output), _) => (stages, Some((&any_fields, output))),
             (None, Some((last, others))) if last.is_parser() && only_filter(others) => {
                 (others, Some((last, Output::All)))
             }

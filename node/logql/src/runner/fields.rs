@@ -98,7 +98,7 @@ impl FieldScan {
     ) -> Result<Self, PlanError> {
         let mut log = log.clone();
         if !log.stages.iter().any(Stage::is_parser) {
-            log.stages.push(Stage::Fields);
+            log.stages.push(Stage::Fields(Vec::new()));
         }
         let keys = keys.map(|fields| Vec::from_iter(fields.into_iter().map(label_of)));
         let mut labels = keys.concat();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use logmesh_analysis::words::{Clause, Node, Term, Test, Value, Words, quote};
 use logmesh_api::words::{Hint, Why};
-use logmesh_logql::{self as logql, CompareOp, Quantity, QueryParams, QueryResult};
+use logmesh_logql::{self as logql, CompareOp, Quantity, QueryParams, QueryResult, label_of};
 use logmesh_protocol::query::Completeness;
 
 use super::super::completeness::combine;
@@ -64,7 +64,7 @@ impl WordSearch<'_> {
             |name: &str| Test::Field(name.to_owned(), Value::Compare(CompareOp::Greater, Quantity::Number(0.0)));
         Ok(match only_test(clause) {
             _ if clause.is_negative() => format!("{typed} removes every line"),
-            Some(Test::Field(name, _)) if is_absent => format!("no line has the field {name} of {typed}"),
+            Some(Test::Field(key, _)) if is_absent => format!("no line has the field {} of {typed}", label_of(key)),
             Some(Test::Key(keys, _)) if is_absent => format!("no line has the field {} of {typed}", keys.join(".")),
             Some(Test::Field(name, Value::Compare(_, Quantity::Duration(_))))
                 if self.finds(&Words::of(vec![is_number(name)])).await? =>
@@ -136,6 +136,11 @@ fn widened(clause: &Clause) -> Option<String> {
         Test::Text(text) if text.contains(' ') => Some(text.clone()),
         Test::Field(name, Value::Like(parts)) | Test::Label(name, Value::Like(parts)) => {
             let parts = parts.iter().flat_map(|part| part.split_whitespace());
+            let name = if name.contains(|it: char| !it.is_alphanumeric() && !"_.-".contains(it)) {
+                quote(name)
+            } else {
+                name.clone()
+            };
             Some(format!("{name}:*{}*", Vec::from_iter(parts).join("*")))
         }
         Test::Text(_) | Test::Wildcard(_) | Test::Field(..) | Test::Label(..) | Test::Key(..) | Test::Item(..) => None,

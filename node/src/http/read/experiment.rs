@@ -126,7 +126,7 @@ fn evaluations(mut log: LogExpr, key: &str) -> LogExpr {
     };
     let [named, unnamed] = ["feature_flag.evaluation", ""].map(|event| Box::new(equals("event_name", event)));
     if !log.stages.iter().any(Stage::is_parser) {
-        log.stages.push(Stage::Fields);
+        log.stages.push(Stage::Fields(Vec::new()));
     }
     log.stages.extend([equals("feature_flag_key", key), LabelFilter::Or(named, unnamed)].map(Stage::LabelFilter));
     log

@@ -16,7 +16,8 @@ impl Display for LogExpr {
         for (at, stage) in self.stages.iter().enumerate() {
             write!(f, " {stage}")?;
             // `| fields != "x"` would compare a label.
-            if let [Stage::Fields, Stage::LineFilter(next), ..] = &self.stages[at..]
+            if let [Stage::Fields(keys), Stage::LineFilter(next), ..] = &self.stages[at..]
+                && keys.is_empty()
                 && matches!(next.op, LineOp::NotContains | LineOp::NotMatch)
             {
                 f.write_str(" |= \"\"")?;
@@ -63,7 +64,10 @@ impl Display for Stage {
             }
             Stage::Pattern(pattern) => write!(f, "| pattern {}", Quoted(pattern)),
             Stage::Regexp(pattern) => write!(f, "| regexp {}", Quoted(pattern)),
-            Stage::Fields => f.write_str("| fields"),
+            Stage::Fields(keys) => {
+                f.write_str(if keys.is_empty() { "| fields" } else { "| fields " })?;
+                write_list(f, &Vec::from_iter(keys.iter().map(|key| Quoted(key))))
+            }
             Stage::LabelsOrWords(labels, words) => {
                 let labels = labels.iter().map(|labels| format!("| {labels}"));
                 f.write_str(&Vec::from_iter(labels.chain(words.iter().map(LineFilter::to_string))).join(" or "))

@@ -11,6 +11,8 @@ use crate::pipeline::logfmt;
 pub struct KeyedValue {
     /// The key, after those of the objects around it. Dots separate them.
     pub key: String,
+    /// The number of keys in `key`.
+    pub depth: usize,
     /// The name that the parsers give it.
     pub name: String,
     /// The value without quotes and escapes.
@@ -42,7 +44,7 @@ impl KeyedValue {
         let after = |outer: &str, mark| if outer.is_empty() { String::new() } else { format!("{outer}{mark}") };
         let mut name = after(&self.name, '_');
         push_sanitized(&mut name, key.as_bytes());
-        Self { key: after(&self.key, '.') + key, name, value: String::new() }
+        Self { key: after(&self.key, '.') + key, depth: self.depth + 1, name, value: String::new() }
     }
 }
 

@@ -15,7 +15,7 @@ impl NeededFields {
             Stage::Json(paths) => first == Some(&b'{') || (first == Some(&b'[') && !paths.is_empty()),
             Stage::Unpack => first == Some(&b'{'),
             Stage::Logfmt { .. } => shape.has_quoted_values || self.reads_words(),
-            Stage::Fields => first == Some(&b'{') || shape.has_quoted_values,
+            Stage::Fields(_) => first == Some(&b'{') || shape.has_quoted_values,
             _ => true,
         };
         if self.uses.parsers.iter().any(may_read) {

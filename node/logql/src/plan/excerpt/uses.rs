@@ -160,7 +160,7 @@ impl<'a> Flow<'a> {
             Stage::Logfmt { fields, .. } if !fields.is_empty() => {
                 fields.iter().for_each(|field| _ = self.add_source(&field.label, [&field.expression], false));
             }
-            Stage::Json(_) | Stage::Logfmt { .. } | Stage::Fields => self.add_all_sources()?,
+            Stage::Json(_) | Stage::Logfmt { .. } | Stage::Fields(_) => self.add_all_sources()?,
             Stage::Unpack => {
                 self.add_all_sources()?;
                 let entry = Use { is_exact: self.reads_line, ..Use::default() };

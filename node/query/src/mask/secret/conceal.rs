@@ -55,7 +55,7 @@ pub(super) fn visit(log: &mut LogExpr, visitor: &mut Visitor<'_>) -> Result<(), 
                 LabelPick::Matcher(matcher) => visit_matcher(matcher, place, visitor),
                 LabelPick::Name(_) => Ok(()),
             })?,
-            Stage::Fields
+            Stage::Fields(_)
             | Stage::Pattern(_)
             | Stage::Decolorize
             | Stage::LabelsOrWords(..)

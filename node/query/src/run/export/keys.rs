@@ -32,7 +32,9 @@ pub(super) fn visit_fields(
     entry.fields(|field| {
         // A stage may have changed the field, or have read it from elsewhere.
         let mut groups = lines.iter().filter_map(|groups| groups.get(field.name));
-        let Some(group) = groups.find(|group| group[0].value.as_bytes() == field.value) else { return visit(field) };
+        let Some(group) = groups.find(|group| group.iter().any(|it| it.value.as_bytes() == field.value)) else {
+            return visit(field);
+        };
         let owner = owner(field.name, group, wanted);
         taken.extend(owner.map(|at| group[at].key.clone()));
         let has_column = |name: &str| matches!(wanted, Wanted::Columns(has_column) if has_column(name));

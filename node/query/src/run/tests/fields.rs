@@ -305,6 +305,7 @@ const PARSERS: &[&str] = &[
     " | json",
     " | fields",
     " | fields",
+    " | fields `a.b`, `a.status`",
     " | logfmt",
     " | json | logfmt | drop __error__, __error_details__",
     " | json | logfmt | drop __error__, __error_details__",
