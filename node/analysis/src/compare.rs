@@ -10,6 +10,7 @@
 mod cells;
 mod choice;
 mod columns;
+mod dates;
 mod drift;
 mod file;
 mod findings;
@@ -33,6 +34,7 @@ use serde::{Deserialize, Serialize};
 
 pub use cells::is_missing;
 pub use choice::{Choice, field_name};
+pub use dates::doubt_of_dates;
 pub use drift::{Check, Drift, DriftOptions, Group, LARGE};
 pub use file::{column_name, with_quoted_constants};
 pub use notation::plain_number;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cells::{Cell, numbers_of};
 use super::columns::is_clock;
+use super::dates::are_named_dates;
 use super::file::column_name;
 use super::notation::begins_with_date;
 use super::unmatched::{Parameter, UNMATCHED_MAX, Unmatched};
@@ -174,18 +175,26 @@ fn prefixed(prefix: &str, name: &str, known: &BTreeSet<&str>) -> String {
 
 /// Returns whether a field has ids or times.
 pub(super) fn is_id_or_time(field: &str, cells: &[Cell<'_>]) -> bool {
-    let looks_so = |cell: &&Cell<'_>| {
-        let bytes = cell.text.as_bytes();
-        let is_hex = bytes.len() >= 16 && bytes.iter().all(|byte| byte.is_ascii_hexdigit() || *byte == b'-');
-        is_hex || begins_with_date(cell.text)
-    };
+    let is_hex = |text: &str| text.len() >= 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
     let numbers = numbers_of(cells, Unit::None);
-    let is_unix_time = |scale: &f64| numbers.iter().all(|number| UNIX_SECONDS.contains(&(number / scale)));
-    let is_serial_date = || !numbers.is_empty() && numbers.iter().all(|number| SERIAL_DATES.contains(number));
     ID_WORDS.contains(&last_word(field).as_str())
-        || (DATE_WORDS.contains(&last_word(field).as_str()) && is_serial_date())
-        || 2 * cells.iter().filter(looks_so).count() > cells.len()
-        || (!numbers.is_empty() && [1.0, 1e3, 1e6, 1e9].iter().any(is_unix_time))
+        || are_named_dates(field, &numbers)
+        || are_mostly(cells, |text| is_hex(text) || begins_with_date(text))
+        || are_unix_times(&numbers)
+}
+
+/// Returns whether the values are dates or times, whatever their name is.
+pub(super) fn has_times(cells: &[Cell<'_>]) -> bool {
+    are_mostly(cells, begins_with_date) || are_unix_times(&numbers_of(cells, Unit::None))
+}
+
+fn are_mostly(cells: &[Cell<'_>], fits: impl Fn(&str) -> bool) -> bool {
+    2 * cells.iter().filter(|cell| fits(cell.text)).count() > cells.len()
+}
+
+fn are_unix_times(numbers: &[f64]) -> bool {
+    let fits = |scale: &f64| numbers.iter().all(|number| UNIX_SECONDS.contains(&(number / scale)));
+    !numbers.is_empty() && [1.0, 1e3, 1e6, 1e9].iter().any(fits)
 }
 
 /// Returns whether the numbers of a field have no order.
@@ -203,7 +212,7 @@ pub(super) fn is_counter(numbers: &[f64]) -> bool {
 }
 
 /// Returns the last word of `request_id` or `requestId`, in lower case.
-fn last_word(field: &str) -> String {
+pub(super) fn last_word(field: &str) -> String {
     let word = field.rsplit('_').next().unwrap_or_default();
     let is_start =
         |at: &usize| word.as_bytes()[at - 1].is_ascii_lowercase() && word.as_bytes()[*at].is_ascii_uppercase();
@@ -211,11 +220,8 @@ fn last_word(field: &str) -> String {
 }
 
 const ID_WORDS: &[&str] = &["id", "ids", "uid", "uuid", "guid", "traceparent", "seq", "timestamp"];
-const DATE_WORDS: &[&str] = &["date", "day", "at", "on", "datum", "created", "updated"];
 const DEPLOYMENT_WORDS: &[&str] =
     &["version", "revision", "commit", "pod", "host", "hostname", "instance", "container", "pid", "thread", "filename"];
 const DEPLOYMENT_PREFIXES: &[&str] = &["k8s_", "kubernetes_", "telemetry_sdk_", "process_runtime_", "code_line"];
-/// The years from 1982 to 2064, as spreadsheets count days.
-const SERIAL_DATES: std::ops::Range<f64> = 3e4..6e4;
 /// The years from 2014 to 2039.
 const UNIX_SECONDS: std::ops::Range<f64> = 1.4e9..2.2e9;

@@ -13,7 +13,7 @@ use super::findings::FINDINGS_MAX;
 use super::profile::{Part, Profile, Shape, entry};
 use super::statistics::Criteria;
 use super::trials::Trials;
-use super::{Choice, FieldSource, Finding, GROUPS_MAX, LINES_MIN, Report, Samples, Verdict, keys};
+use super::{Choice, FieldSource, Finding, GROUPS_MAX, LINES_MIN, Report, Samples, Verdict, dates, keys};
 
 /// The settings of a comparison for drift.
 #[derive(Clone, Debug, PartialEq)]
@@ -136,7 +136,17 @@ impl Drift {
         let (reason, each) = (String::new(), each.clone());
         let mut drift = Self { report, check, reason, minor, each, groups, groups_left_out, left_out };
         (drift.check, drift.reason) = drift.explain(has_fields, noise_max);
+        if let Some(advice) = drift.suspect_dates(&whole, &profile) {
+            drift.reason = format!("{}; {advice}", drift.reason);
+        }
         drift
+    }
+
+    /// Returns advice if a field that differs from a file may have dates there.
+    fn suspect_dates(&self, selection: &Cells<'_>, profile: &Profile) -> Option<String> {
+        let findings = self.report.findings.iter().chain(self.groups.iter().flat_map(|group| &group.findings));
+        let mut fields = findings.map(|finding| finding.field.as_str()).filter(|_| profile.is_file);
+        fields.find_map(|field| dates::suspicion(field, profile.whole.fields.get(field)?, selection.of(field)))
     }
 
     /// Withdraws the verdict for a canary, because lines may be missing.
@@ -193,7 +203,7 @@ fn divide_fields<'a>(selection: &Cells<'a>, profile: &'a Profile, choice: &Choic
         let is_label = !cells.is_empty() && cells.iter().all(|cell| cell.source == FieldSource::Labels);
         let names_set = is_label && has_one_value && count_values(cells).len() == 1;
         let is_foreign = match known {
-            Some(known) => known.shape == Shape::Unique,
+            Some(known) => known.shape == Shape::Unique || dates::are_confirmed(known, cells),
             None => profile.choice.is_open() && choice.is_open(),
         };
         let is_named = choice.names(field) || profile.choice.names(field);

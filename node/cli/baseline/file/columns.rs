@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::Ipv4Addr;
 
-use logmesh_analysis::compare::{column_name, is_missing};
+use logmesh_analysis::compare::{column_name, doubt_of_dates, is_missing};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -67,6 +67,8 @@ pub(super) fn convert(Table { layout, sample }: Table, dialect: &Dialect, wanted
             decimal => decimal.ok().flatten(),
         };
         notes.extend(column.doubt(&columns).filter(|_| is_wanted));
+        let numbers: Option<Vec<f64>> = column.texts().map(|text| decimal?.read(text)?.parse().ok()).collect();
+        notes.extend(numbers.filter(|_| is_wanted).and_then(|numbers| doubt_of_dates(field, &numbers)));
         let key = Value::from(name);
         column.values(decimal).for_each(|(row, json)| members[row].push(format!("{key}:{json}")));
         if let Some(first) = members.first_mut().filter(|_| column.cells.first().is_none_or(|(row, _)| *row > 0)) {

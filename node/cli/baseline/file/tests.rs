@@ -88,6 +88,15 @@ fn the_column_and_the_file_decide_the_notation_of_a_number() {
 }
 
 #[test]
+fn numbers_that_may_be_serial_dates_get_a_warning_unless_they_are_left_out() {
+    let rows = "{a:1,Stichtag:46327}{a:2,Stichtag:46327.5}";
+    check("a;Stichtag\n1;46327\n2;46327,5", "", rows, "f_Stichtag has numbers such as 46327; if these are Excel's");
+    check("a;Stichtag\n1;46327\n2;46327,5", "--ignore Stichtag", rows, "");
+    check("a,Due Date\n1,46327\n2,46328", "", "{a:1,Due Date:46327}{a:2,Due Date:46328}", "");
+    check("a,salary\n1,46327\n2,58000", "", "{a:1,salary:46327}{a:2,salary:58000}", "");
+}
+
+#[test]
 fn the_header_is_found_and_only_values_follow_it() {
     let rows = "1.5,ü\n2,y\n3,y\n";
     for title in ["Training data\n", "Training data,\n,\n", "# by, for, with\n", "Report\nExported: today\n\n"] {

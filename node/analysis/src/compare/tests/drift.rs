@@ -151,3 +151,37 @@ fn a_saved_file_matches_logs_in_other_notations_also_when_concealed() {
     assert!(!serde_json::to_string(&profile).unwrap().contains("plan1"));
     assert_eq!([compare(&profile, 2), compare(&profile, 1)], [(Check::Pass, false), (Check::Fail, false)]);
 }
+
+#[test]
+fn serial_dates_of_a_file_are_left_out_or_named_and_amounts_are_compared() {
+    type Values = fn(u64) -> String;
+    let compare = |name: &str, saved: Values, logged: Values| {
+        let file =
+            Vec::from_iter((0..600).map(|at| format!(r#"{{"n":{},"{name}":"{}"}}"#, at % 3, saved(at * 7 % 300))));
+        let (profile, _) = Profile::of_file(file.join("\n").as_bytes(), "", Choice::default(), None).unwrap();
+        let line = |random: &mut Random, _| format!("n={} {name}={}", random.below(3), logged(random.below(300)));
+        let drift = Drift::new(&merged(ALL, &[records(0, [600, 0], line)]), Some(profile), &options(None));
+        (drift.check, drift.left_out.contains(name), drift.reason.contains("serial dates"))
+    };
+    let (left_out, named, differs) =
+        ((Check::Pass, true, false), (Check::Fail, false, true), (Check::Fail, false, false));
+    let (days, dates): (Values, Values) = (|at| (46_000 + at).to_string(), |at| format!("2026-12-{:02}", 1 + at % 28));
+    for saved in [days, |at| format!("{}.5", 46_000 + at), |at| (46_327 + at % 3).to_string()] {
+        assert_eq!(compare("Stichtag", saved, dates), left_out);
+        assert_eq!(compare("Stichtag", saved, |at| (1_790_000_000 + at).to_string()), left_out);
+        assert_eq!(compare("Stichtag", saved, |at| (46_400 + at).to_string()), named);
+        assert_eq!(compare("Stichtag", saved, |_| String::new()), named);
+        assert_eq!(compare("signup_day", saved, |_| String::new()), left_out);
+    }
+    assert_eq!(compare("born", |at| (18_000 + 60 * at).to_string(), dates), named);
+    assert_eq!(compare("left", |at| (at % 2 * (46_000 + at)).to_string(), dates), named);
+    assert_eq!(compare("age", |at| at.to_string(), dates), differs);
+    assert_eq!(compare("price", days, days), (Check::Pass, false, false));
+    for name in ["salary", "steps_per_day", "rowsUpdated", "sales_to_date"] {
+        assert_eq!(
+            compare(name, |at| (30_000 + 90 * at).to_string(), |at| (50_000 + at).to_string()),
+            differs,
+            "{name}"
+        );
+    }
+}
