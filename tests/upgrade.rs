@@ -24,6 +24,7 @@ fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_393e3fe() {
     let (mesh, records) = upgrade(&release_binary("393e3fe"), true);
     check_shared_features(&mesh, records);
     check_views_and_alerts(&mesh);
+    check_older_words(&mesh);
 }
 
 #[test]
@@ -212,6 +213,17 @@ fn check_views_and_alerts(mesh: &Mesh) {
             });
         }
     }
+}
+
+/// Node c runs 393e3fe, which searches its own records for words, and misses escaped ones.
+fn check_older_words(mesh: &Mesh) {
+    let ask = |filter: &str| {
+        let query = format!("sum(count_over_time({KEPT} {filter} [1h]))");
+        mesh.client(0).get_with("/loki/api/v1/query", &[("query", &query)]).expect("the node answers")
+    };
+    assert!(ask("|= `redis`").is_complete());
+    let reply = ask("|* `redis`");
+    assert!(!reply.is_complete() && reply.text().contains("older release"), "{}", reply.text());
 }
 
 /// Node c cannot read the filter for words or the stage `fields`, so the others scan their copies of its records.

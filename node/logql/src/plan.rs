@@ -186,6 +186,15 @@ impl Part {
         matches!(self.work, Work::Metric { .. })
     }
 
+    /// Returns whether a stage of the part [is an addition](Stage::is_addition).
+    pub fn has_additions(&self) -> bool {
+        let has_any = |log: &LogExpr| log.stages.iter().any(Stage::is_addition);
+        match &self.work {
+            Work::Log(log) => has_any(log),
+            Work::Metric { leaves, .. } => leaves.iter().any(|leaf| has_any(&leaf.aggregation.log)),
+        }
+    }
+
     /// Prepares the part of a metric query for one pass on this node. Its runners share `budget`, and leave out groups
     /// instead of failing. The result is only for this node: sending it to another one loses the pass.
     pub fn for_pass(mut self, pass: Pass, budget: Budget) -> Self {

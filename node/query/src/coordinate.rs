@@ -32,6 +32,7 @@ use super::effort::{Gauge, decode_effort};
 use super::error::QueryError;
 use super::explain::{decode_report, for_client};
 use super::local::Local;
+use super::older::note_older_readers;
 use super::pacing::{Moving, Pacer};
 use super::repeated::Sharing;
 use super::tenants::{Reading, Scope};
@@ -161,6 +162,7 @@ impl Coordinator {
                     }
                     behind.into_iter().for_each(|missing| results.completeness.note_archive(missing));
                     locked_out.note_in(&mut results.completeness);
+                    results.note_releases(&self.seen.borrow(), &work);
                     results.note_sources(scope, &query, last_orders);
                     let explanation = for_client(results.explanation, scope, &work);
                     return Ok(ScanResults { explanation, admitted: Some(admitted), ..results });
@@ -396,6 +398,15 @@ impl ScanResults {
             let has_fast = all.iter().any(|node| !slow.contains(node));
             readers.extend(all.into_iter().filter(|node| !has_fast || !slow.contains(node)));
         }
+    }
+
+    /// Notes if the release of a node that has scanned may have missed lines.
+    fn note_releases(&mut self, seen: &Seen, work: &Work) {
+        let has_read = |node: NodeId| {
+            let node = node.to_string();
+            self.explanation.nodes.iter().any(|scan| scan.node == node)
+        };
+        note_older_readers(seen, work, has_read, &mut self.completeness);
     }
 
     /// Notes which nodes have read which batches, so that further scans can do the same.

@@ -25,6 +25,7 @@ mod largest;
 mod line;
 mod local;
 mod mask;
+mod older;
 mod overview;
 mod pacing;
 mod passes;

@@ -36,7 +36,8 @@ pub use feed::Feed;
 
 use super::coordinate::Coordinator;
 use super::local::Local;
-use super::wire::{Ask, encode_ask};
+use super::older::note_older_readers;
+use super::wire::{Ask, Work, encode_ask};
 
 /// A request for the matching records that a node accepts from now on.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -81,6 +82,7 @@ pub enum TailEvent {
 pub struct MeshTail {
     events: mpsc::Receiver<TailEvent>,
     followed: FollowedNodes,
+    work: Work,
     _nodes: AbortOnDropHandle<()>,
 }
 
@@ -141,7 +143,7 @@ impl Coordinator {
     pub async fn follow(&self, follow: Follow) -> MeshTail {
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let (pending, mut all_started) = mpsc::channel(1);
-        let followed = FollowedNodes::default();
+        let (followed, work) = (FollowedNodes::default(), Work::Part(follow.part.clone()));
         let nodes = Nodes {
             node: self.node,
             net: self.net.clone(),
@@ -154,7 +156,7 @@ impl Coordinator {
         let nodes = AbortOnDropHandle::new(tokio::spawn(nodes.run(pending)));
         // Nothing is sent on this channel. It closes when all nodes have confirmed and dropped their senders.
         let _ = timeout(START_TIMEOUT, all_started.recv()).await;
-        MeshTail { events: receiver, followed, _nodes: nodes }
+        MeshTail { events: receiver, followed, work, _nodes: nodes }
     }
 
     /// Returns the members whose new records `tail` may lack. Members that shut down cleanly are not among them,
@@ -164,6 +166,7 @@ impl Coordinator {
         let live: BTreeSet<NodeId> =
             self.seen.borrow().view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node).collect();
         let mut completeness = Completeness::default();
+        note_older_readers(&self.seen.borrow(), &tail.work, |node| followed.contains(&node), &mut completeness);
         let mut note = |node, reason| {
             completeness.note(MissingFrom { node, reason, included_until: None, at_least_batches: 0 });
         };

@@ -14,6 +14,7 @@ use logmesh_protocol::time::TimeRange;
 
 use super::completeness::combine;
 use super::error::QueryError;
+use super::older::older_readers;
 use super::overview::StreamSet;
 use super::service::QueryService;
 use super::tenants::Scope;
@@ -219,8 +220,7 @@ impl<'a> WordSearch<'a> {
         if live().any(|node| seen.version_with(*node).is_some_and(|version| version < WORDS_VERSION)) {
             return Some(OLDER_NODES);
         }
-        let mut releases = live().filter_map(|node| seen.facts.get(node)?.get("version"));
-        releases.any(|release| release.starts_with(PLAIN_RELEASES)).then_some(PLAIN_NODES)
+        older_readers(&seen).any(|older| live().any(|node| *node == older)).then_some(PLAIN_NODES)
     }
 }
 
@@ -240,9 +240,8 @@ fn last_word(name: &str) -> &str {
 const COLOUR: &str = r"\x1b\[";
 const OLDER_NODES: &str = "some nodes run an older release that cannot search for words; if only they have some lines, \
                            the answer is marked as incomplete";
-const PLAIN_NODES: &str = "some nodes run an older release that misses escaped words, and pairs after an access log";
-/// The start of the versions that know few escapes.
-const PLAIN_RELEASES: &str = "0.1.";
+const PLAIN_NODES: &str = "some nodes run an older release that misses escaped words and some fields; if they search \
+                           lines, the answer is marked as incomplete";
 /// The first message version whose nodes read `|*` and `fields`.
 const WORDS_VERSION: u8 = 6;
 /// Maximum terms whose readings are tried, because each try is a query. Further terms have their likely readings.

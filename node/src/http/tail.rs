@@ -285,11 +285,12 @@ impl Session<'_> {
         let missing: Vec<_> = stored.chain(&not_followed.missing).cloned().collect();
         let (unjoined, archive) = (self.last_query.0.unjoined.clone(), self.last_query.0.archive.clone());
         self.buffer.set_completeness(Completeness {
-            complete: missing.is_empty() && unjoined.is_none() && archive.is_empty(),
+            complete: missing.is_empty() && unjoined.is_none() && archive.is_empty() && not_followed.complete,
             missing,
             unjoined,
             archive,
             names: self.last_query.0.names.clone().into_iter().chain(not_followed.names).collect(),
+            notices: not_followed.notices,
             ..Completeness::default()
         });
     }

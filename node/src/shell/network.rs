@@ -53,6 +53,7 @@ impl Network {
             (announce::VERSIONS, Versions::PRESENT.to_string()),
             (logmesh_runtime::facts::ERASES_TEXTS, "1".to_owned()),
             (announce::FOOTPRINTS, "1".to_owned()),
+            (announce::WORDS, "1".to_owned()),
             (announce::NAME, config.own.name.clone()),
             ("version", env!("CARGO_PKG_VERSION").to_owned()),
             ("http", http.to_string()),

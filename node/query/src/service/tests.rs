@@ -15,14 +15,14 @@ use logmesh_protocol::replica::{Announcement, Input, Peer, Recovered, RecoveredS
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{Instant, Now, TimeRange, Timestamp};
-use logmesh_runtime::announce::Seen;
+use logmesh_runtime::announce::{Seen, WORDS};
 use logmesh_runtime::mesh::{Command, Mesh};
 use logmesh_runtime::shared_settings::SharedSettings;
 use logmesh_store::damage::{Target, flip};
 use logmesh_store::{Append, Commit, Store};
 use tempfile::TempDir;
 
-use super::super::wire::{Answer, Ask, decode_ask, encode_answer};
+use super::super::wire::{Answer, decode_ask, encode_answer};
 use super::super::{Admission, Deleted, Local, Sliced, Slices, Tally};
 use super::*;
 
@@ -132,15 +132,34 @@ async fn the_fault_of_a_peer_is_not_blamed_on_the_query() {
         ("the entries exceed 9 bytes; use a lower limit", QueryError::Invalid),
     ] {
         let (node, mut peer) = (Node::start(&[]).await, Node::start(&[]).await);
-        for (from, to) in [(&node, &peer), (&peer, &node)] {
-            let Coordinator { node, net, .. } = &to.service.coordinator;
-            from.service.coordinator.net.set_members([(*node, net.local_addr())].into());
-            from.see(*node, true);
-        }
+        node.meet(&peer);
         tokio::select! {
             error = node.error(ERRORS) => assert_eq!(error, expected(message.to_owned())),
-            () = peer.fail_scans(message) => panic!("the peer has stopped"),
+            () = peer.serve(Some(message)) => panic!("the peer has stopped"),
         }
+    }
+}
+
+#[tokio::test]
+async fn words_that_an_older_release_has_searched_get_a_warning() {
+    let (node, mut peer) = (Node::start(&[]).await, Node::start(&[]).await);
+    node.meet(&peer);
+    let id = peer.service.coordinator.node;
+    let queries =
+        [ERRORS, r#"{app="a"} |* "error""#, r#"{app="a"} !* "info""#, r#"count_over_time({app="a"} | fields [1h])"#];
+    let check = async {
+        for (fact, expected) in [("version", [false, true, true, true]), (WORDS, [false; 4])] {
+            let facts = [(id, Arc::new([(fact.to_owned(), "1".to_owned())].into()))].into();
+            node.seen.send_modify(|seen| *seen = Arc::new(Seen { view: seen.view.clone(), facts, ..Seen::default() }));
+            for (query, warns) in queries.into_iter().zip(expected) {
+                let (_, said) = node.service.evaluate(&scope(), &parse(query).unwrap(), &whole_range()).await.unwrap();
+                assert_eq!(said.warnings().concat().contains("older release"), warns, "{query}: {said}");
+            }
+        }
+    };
+    tokio::select! {
+        () = check => {}
+        () = peer.serve(None) => panic!("the peer has stopped"),
     }
 }
 
@@ -198,15 +217,21 @@ impl Node {
         self.seen.send_replace(Arc::new(seen));
     }
 
-    /// Answers the surveys of peers, and fails their scans with `message`.
-    async fn fail_scans(&mut self, message: &str) {
+    fn meet(&self, peer: &Self) {
+        for (from, to) in [(self, peer), (peer, self)] {
+            let Coordinator { node, net, .. } = &to.service.coordinator;
+            from.service.coordinator.net.set_members([(*node, net.local_addr())].into());
+            from.see(*node, true);
+        }
+    }
+
+    /// Answers the requests of peers. With a `failure`, it fails their scans with this message.
+    async fn serve(&mut self, failure: Option<&str>) {
         while let Some(request) = self.incoming.requests.recv().await {
             let (version, ask) = decode_ask(&request.body).unwrap();
-            let is_survey = matches!(ask, Ask::Survey { .. });
-            let answer = if is_survey {
-                self.service.coordinator.local.answer(ask).await
-            } else {
-                Answer::Failed(message.to_owned())
+            let answer = match failure.filter(|_| ask.is_scan()) {
+                Some(message) => Answer::Failed(message.to_owned()),
+                None => self.service.coordinator.local.answer(ask).await,
             };
             for frame in encode_answer(version, answer) {
                 request.reply.send(frame).await.unwrap();

@@ -1,0 +1,37 @@
+//! Says when a node of an older release has run a query with words or `fields`. It accepts these, but finds fewer lines.
+
+use logmesh_logql::{Expr, Stage, parse};
+use logmesh_protocol::id::NodeId;
+use logmesh_protocol::query::Completeness;
+use logmesh_runtime::announce::{Seen, WORDS};
+
+use super::wire::Work;
+
+/// Returns the nodes that read words and fields in an older way, or not at all.
+pub(super) fn older_readers(seen: &Seen) -> impl Iterator<Item = NodeId> {
+    seen.facts.iter().filter(|(_, facts)| !facts.contains_key(WORDS)).map(|(node, _)| *node)
+}
+
+/// Marks the answer to `work` as incomplete, if it has words or `fields` and such a node `has_read` for it.
+pub(super) fn note_older_readers(seen: &Seen, work: &Work, has_read: impl Fn(NodeId) -> bool, said: &mut Completeness) {
+    if older_readers(seen).any(has_read) && has_additions(work) {
+        said.note_unsure(OLDER_READERS);
+    }
+}
+
+fn has_additions(work: &Work) -> bool {
+    let in_text = |text: &str| matches!(parse(text), Ok(Expr::Log(log)) if log.stages.iter().any(Stage::is_addition));
+    match work {
+        Work::Part(part) | Work::Pass(part, _) => part.has_additions(),
+        Work::Export(query) => query.part.has_additions(),
+        Work::Experiment(scan) => scan.sources.iter().any(|source| source.part().has_additions()),
+        Work::Patterns(query) => in_text(&query.query),
+        Work::Compare(comparison) => comparison.sets.iter().any(|set| in_text(&set.query)),
+        Work::Streams { .. } | Work::Volume(_) => false,
+        // These only prepare another scan.
+        Work::Slots(_) | Work::Spans(..) | Work::News(_) | Work::Suspects(_) => false,
+    }
+}
+
+const OLDER_READERS: &str = "a node of an older release has searched some of the lines, and may have missed escaped words \
+                             and some fields; upgrade all nodes";
