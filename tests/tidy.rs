@@ -409,6 +409,7 @@ const SPAWNS_TASKS: &[&str] = &[
     "src/http",
     "src/shell/cluster_events.rs",
     "src/shell/perform.rs",
+    "src/shell/standby.rs",
     "src/shell/tasks.rs",
 ];
 

@@ -118,7 +118,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("basics", "settings cores stats keys options directory disk error"),
     (
         "encoding",
-        "columns sort_rows block spans twins tally sections layout header batch notes row_order searchable old
+        "columns sort_rows block spans twins tally sections layout header escaped_rows batch notes row_order searchable old
          value_counts ledger extent object",
     ),
     ("caches", "footprints label_index catalog tail_run known_extents tail_cache tail_times"),
