@@ -50,26 +50,14 @@ fn a_replaced_host_takes_over_and_only_a_deleted_one_is_forgotten() {
     let mesh = members(&api, 2, "true");
     let [mut first, mut deleted, mut silent] =
         ["n1", "n2", "n3"].map(|host| start_forwarder(pod(&api, &mesh, host, "1")));
-    let wait_hosts = |expected: &str| {
-        for at in 0..2 {
-            eventually(LONG_TIMEOUT, expected, || {
-                let hosts = mesh.client(at).json("/logmesh/v1/hosts");
-                let forwarders = hosts.as_array()?.iter().filter(|host| host["role"] == "forwarder");
-                let shown = Vec::from_iter(
-                    forwarders.map(|host| format!("{} {}", host["name"], host["state"]).replace('"', "")),
-                );
-                (shown.join(", ") == expected).then_some(())
-            });
-        }
-    };
-    wait_hosts("n1 live, n2 live, n3 live");
+    wait_hosts(&mesh, "n1 live, n2 live, n3 live");
     [&mut first, &mut deleted, &mut silent].into_iter().for_each(|node| node.kill9());
     let second = start_forwarder(pod(&api, &mesh, "n1", "2"));
     api.set_condition(Condition::Refusing(404));
     api.delete("nodes", json!({ "metadata": { "name": "n2" } }));
-    wait_hosts("n1 live, n2 silent, n3 silent");
+    wait_hosts(&mesh, "n1 live, n2 silent, n3 silent");
     api.set_condition(Condition::Serving);
-    wait_hosts("n1 live, n3 silent");
+    wait_hosts(&mesh, "n1 live, n3 silent");
 
     // With tenants for namespaces, the key has all tenants, and readers of each one are warned.
     let body = json!({ "streams": [{ "stream": { "app": "a" }, "values": [[crate::harness::now_nanos().to_string(), "paid"]] }] });
@@ -82,6 +70,31 @@ fn a_replaced_host_takes_over_and_only_a_deleted_one_is_forgotten() {
         Some(ask()).filter(|(_, lines, warnings)| lines.contains("paid") && !warnings.contains("n2"))
     });
     assert!(warnings.contains("the forwarder n3 has been silent"), "{warnings}");
+}
+
+#[test]
+fn a_stopped_forwarder_is_missed_until_its_host_is_deleted() {
+    let (_turn, api) = (Weight::Light.turn(), ApiServer::start());
+    let mesh = members(&api, 1, "false");
+    let [mut stopped, mut killed] = ["n1", "n2"].map(|host| start_forwarder(pod(&api, &mesh, host, "1")));
+    killed.kill9();
+    api.delete("nodes", json!({ "metadata": { "name": "n2" } }));
+    assert!(stopped.terminate().success());
+    wait_hosts(&mesh, "n1 silent, n2 silent");
+    api.delete("nodes", json!({ "metadata": { "name": "n1" } }));
+    wait_hosts(&mesh, "n2 silent");
+}
+
+/// Waits until all members list these forwarders with these states.
+fn wait_hosts(mesh: &Mesh, expected: &str) {
+    for member in &mesh.nodes {
+        eventually(LONG_TIMEOUT, expected, || {
+            let hosts = member.client().json("/logmesh/v1/hosts");
+            let forwarders = hosts.as_array()?.iter().filter(|host| host["role"] == "forwarder");
+            let shown = Vec::from_iter(forwarders.map(|host| format!("{} {}", host["name"], host["state"])));
+            (shown.join(", ").replace('"', "") == expected).then_some(())
+        });
+    }
 }
 
 /// Starts members that accept the account `logmesh/forwarder`. `forgets` also gives each namespace a tenant.

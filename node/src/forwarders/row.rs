@@ -8,7 +8,7 @@ use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::key::Claims;
+use super::key::{CLUSTER_KEY, Claims};
 
 /// One forwarder. The times of contacts come from the clocks of members.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -27,7 +27,8 @@ pub(crate) struct Row {
     pub(crate) lost_batches: u64,
     pub(crate) refused_records: u64,
     pub(crate) retention_seconds: u64,
-    has_stopped: bool,
+    /// Whether it has sent everything, and has stopped cleanly.
+    pub(crate) has_stopped: bool,
     /// Whether another forwarder has taken over its name, or its host was deleted, since its last report.
     pub(crate) is_replaced: bool,
     /// The id of the forwarder whose name it has taken over.
@@ -91,7 +92,8 @@ impl Row {
     /// Returns the state. `patience` is the longest silence or lag of a live forwarder.
     pub(crate) fn state(&self, now: Timestamp, patience: Duration) -> HostState {
         match () {
-            () if self.has_stopped => HostState::Stopped,
+            // The pods of a host go on writing when that of its forwarder stops, and the successor can fail.
+            () if self.has_stopped && self.key != CLUSTER_KEY => HostState::Stopped,
             () if between(self.contact, now) > patience => HostState::Silent,
             () if between(self.caught_up.unwrap_or(self.since), self.contact) > patience => HostState::Late,
             () => HostState::Live,

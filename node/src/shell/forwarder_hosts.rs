@@ -1,4 +1,4 @@
-//! Forgets the forwarders whose hosts Kubernetes has deleted, if `kubernetes.forget_hosts` says so.
+//! Forgets the forwarders whose hosts Kubernetes has deleted. One that has not stopped cleanly needs `kubernetes.forget_hosts`.
 
 use futures::FutureExt;
 use logmesh_api::hosts::HostState;
@@ -13,9 +13,9 @@ use crate::app::{App, SharedApp};
 use crate::forwarders::key::CLUSTER_KEY;
 use crate::forwarders::row::Row;
 
-/// Starts the job, if it is wanted.
+/// Starts the job, if pods can enrol.
 pub(super) fn start(app: &SharedApp) {
-    if app.config.kubernetes.forget_hosts && app.forwarders.cluster.is_some() {
+    if app.forwarders.cluster.is_some() {
         app.jobs.spawn("forwarder-hosts", app.clone(), |app| run(app).boxed());
     }
 }
@@ -35,7 +35,8 @@ fn forget_deleted(app: &App) -> Result<(), ApiError> {
     let Some((cluster, auth)) = app.forwarders.cluster.as_ref().zip(app.auth.as_ref()) else { return Ok(()) };
     let (now, patience) = (Clock::timestamp(), app.patience());
     let is_gone = |row: &&Row| {
-        let has_ended = matches!(row.state(now, patience), HostState::Silent | HostState::Stopped);
+        let has_ended =
+            row.has_stopped || (app.config.kubernetes.forget_hosts && row.state(now, patience) == HostState::Silent);
         row.key == CLUSTER_KEY && !row.is_replaced && has_ended
     };
     let gone =

@@ -26,7 +26,7 @@ rules:
   - { apiGroups: [apps], resources: [daemonsets, deployments, replicasets, statefulsets], verbs: [get] }
   - { apiGroups: [batch], resources: [cronjobs, jobs], verbs: [get] }
   {{- end }}
-  {{- if or $kubernetes.zone_label $kubernetes.forget_hosts }}
+  {{- if or $kubernetes.zone_label $kubernetes.forget_hosts $kubernetes.forwarder_account }}
   - { apiGroups: [""], resources: [nodes], verbs: [get] }
   {{- end }}
   {{- if $kubernetes.forwarder_account }}
