@@ -72,7 +72,8 @@ impl TokenFiles {
 
 impl TokenFile {
     fn new(entry: &str) -> Result<Self, String> {
-        let (path, rights, tenants) = parse_entry(entry)?;
+        let (path, rights, tenants) =
+            parse_entry(entry).map_err(|why| why.replace("VALUE", "FILE").replace("team=", "/etc/team="))?;
         let path = PathBuf::from(path);
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let file = Self { grant: Grant { rights, tenants, ..Grant::admin(&name) }, path, present: Mutex::default() };
