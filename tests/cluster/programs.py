@@ -3,11 +3,13 @@
 import os
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
+from subprocess import PIPE, Popen
 from typing import TypeVar
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -57,12 +59,18 @@ def install(packages: dict[str, list[str]]) -> None:
 
 def attempt(*command: object, stdin: str = "", **variables: str) -> subprocess.CompletedProcess[str]:
     words, environment = [str(word) for word in command], os.environ | variables
-    try:
-        return subprocess.run(
-            words, input=stdin, env=environment, text=True, capture_output=True, check=False, timeout=PATIENCE_SECONDS
-        )
-    except subprocess.TimeoutExpired as error:
-        raise Failure(str(error)) from None
+    with Popen(
+        words, stdin=PIPE, stdout=PIPE, stderr=PIPE, env=environment, text=True, start_new_session=True
+    ) as process:
+        try:
+            output, errors = process.communicate(stdin, PATIENCE_SECONDS)
+        except subprocess.TimeoutExpired as error:
+            raise Failure(str(error)) from None
+        finally:
+            # After an interruption, its children would go on to write files.
+            if process.returncode is None:
+                os.killpg(process.pid, signal.SIGKILL)
+    return subprocess.CompletedProcess(words, process.returncode, output, errors)
 
 
 def run(*command: object, stdin: str = "", **variables: str) -> str:
