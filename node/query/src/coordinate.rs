@@ -127,7 +127,8 @@ impl Coordinator {
                 Step::Survey { nodes, except } => {
                     let mut step = steps.survey(&mut query, nodes, except, &mut settling.tables).await;
                     if let Step::Scan(_) = step
-                        && let Some(pause) = settling.pause(query.table())
+                        && scope.pacing.skipped.is_empty()
+                        && let Some(pause) = settling.pause(&query, began.elapsed())
                     {
                         sleep(pause).await;
                         (query, step) = self.begin(scope, &work).await?;

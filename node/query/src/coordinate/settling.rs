@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::member::{MemberRow, MemberTable};
+use logmesh_protocol::member::MemberRow;
+use logmesh_protocol::query::Query;
 use logmesh_runtime::clock::Clock;
 
 /// The waits of one query.
@@ -20,13 +21,15 @@ impl Settling {
         Self { tables: BTreeMap::new(), pause: PAUSE_MIN, began: Instant::now() }
     }
 
-    /// Returns the pause before a new plan, or `None` if the query should go on. `table` is the merged one.
-    pub(super) fn pause(&mut self, table: &MemberTable) -> Option<Duration> {
+    /// Returns the pause before a new plan, or `None` if the query should go on. `surveyed` is the duration of the survey.
+    pub(super) fn pause(&mut self, query: &Query, surveyed: Duration) -> Option<Duration> {
+        // A node that was asked and is slow or silent would be so in the next survey, too.
+        let (table, has_waited) = (query.table(), surveyed >= SURVEY_QUICK_MAX || !query.slow().is_empty());
         let now = Clock::timestamp().as_nanos().unsigned_abs() / 1_000_000_000;
         // The incarnation is about the time of the last start.
         let is_starting = |row: &MemberRow| row.mark.is_none() && row.incarnation.abs_diff(now) <= START_SECONDS_MAX;
         let is_settled = self.tables.values().all(|digest| *digest == table.digest())
-            && !table.members().any(|row| !self.tables.contains_key(&row.node) && is_starting(row));
+            && (has_waited || !table.members().any(|row| !self.tables.contains_key(&row.node) && is_starting(row)));
         let pause =
             Some(self.pause).filter(|pause| !is_settled && *pause <= PAUSE_MAX && self.began.elapsed() < WAIT_MAX)?;
         self.pause *= 2;
@@ -39,5 +42,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(800);
 /// Age of a query after which it plans no more for this reason. A silent node makes each survey take seconds.
 const WAIT_MAX: Duration = Duration::from_secs(5);
+/// Maximum duration of a survey that has waited for no node.
+const SURVEY_QUICK_MAX: Duration = Duration::from_secs(1);
 /// Time after its start within which gossip reports a node as up. A guess.
 const START_SECONDS_MAX: u64 = 4;
