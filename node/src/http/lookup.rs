@@ -28,7 +28,7 @@ impl Members {
         }
     }
 
-    /// Returns the only member with this name, short id or id. Of several, returns the only one that is away.
+    /// Returns the member with this name, short id or id. If several match, exactly one of them must be away.
     pub(crate) fn find(&self, wanted: &str) -> Result<NodeId, NotFound> {
         let has_id = |node: &NodeId| node.short() == wanted || node.to_string() == wanted;
         let is_called = |(node, name): &(&NodeId, &String)| *name == wanted || has_id(node);

@@ -54,7 +54,7 @@ export function parseFields(text: string): Found {
       const json = JSON.parse(quoted);
       const lists: Labels = Object.create(null);
       flatten(json, "", fields, lists);
-      // Of several keys with one name, a search for this name reads the one that is spelt like it.
+      // If several keys get the same name, a search prefers the key that equals the name.
       for (const [key, value] of Object.entries(json))
         if (key in fields && typeof value !== "object" && fields[key] !== String(value))
           [fields[key], parser] = [String(value), "fields"];

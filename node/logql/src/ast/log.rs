@@ -60,8 +60,8 @@ pub enum Stage {
         /// The labels to extract, or all if the list is empty.
         fields: Vec<Extraction>,
     },
-    /// Extracts labels from a line of JSON, an access log or logfmt, whichever it is. Never sets an error. Of several
-    /// keys with one name, it reads one of these, or else the one that is spelt like the name, or else the first.
+    /// Extracts labels from a line of JSON, an access log or logfmt, whichever it is. Never sets an error. If several
+    /// keys get the same label, it prefers a key in this list, then a key equal to the label, then the first one.
     Fields(Vec<String>),
     /// Extracts labels with a pattern of literals and captures, such as `<method> <path>`.
     Pattern(String),
