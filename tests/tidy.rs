@@ -329,6 +329,7 @@ const CRATES: Uses = &[
         ],
     ),
     ("node/alerts", &["analysis", "api", "logql", "protocol", "query", "runtime", "store", "template"]),
+    ("node/mcp", &["api"]),
 ];
 
 /// The crates whose modules have an order.
