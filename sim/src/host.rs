@@ -38,6 +38,8 @@ pub struct Host {
     pub boot: Boot,
     /// Simulation time of the last start.
     pub(crate) started_at: u64,
+    /// Simulation time at which the disk was last replaced.
+    pub(crate) replaced_at: u64,
     /// Number of starts so far.
     pub starts: u32,
     /// The monotonic clock and the wall clock.
@@ -191,6 +193,7 @@ impl Host {
             replica: None,
             boot: Boot::from_bytes([0; 16]),
             started_at: 0,
+            replaced_at: 0,
             starts: 0,
             clock: Clock::default(),
             slowness: crate::network::nanos(spec.slowness),

@@ -276,4 +276,5 @@ const FIXED: &[(u64, &str)] = &[
         "an answer was complete without a batch that a rolled-back origin lacked and no holder could read",
     ),
     (10_000_000_325_566, "simulator: an erasure took a step for each of more than a hundred objects"),
+    (10_000_000_501_431, "simulator: it expected a lost batch that an old disk had brought back to a stopped host"),
 ];

@@ -41,6 +41,7 @@ impl World {
         assert!(!self.is_up(index), "the host must be down");
         self.oracle.on_disk_replaced(self.nanos, (node(index), &disk), lost);
         (self.host(index).disk, self.disk_replaced_at) = (disk, self.nanos);
+        self.host(index).replaced_at = self.nanos;
         self.oracle.deletions.wiped(index);
         self.policies.on_wiped(index);
         self.wipe_duties(index);

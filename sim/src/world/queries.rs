@@ -412,12 +412,16 @@ impl World {
     /// Returns the time up to which an answer with this row can know of the copies of its host.
     fn known_until(&self, row: &MemberRow) -> u64 {
         let Some(host) = self.hosts.get(&row.node).filter(|_| row.mark.is_some()) else { return u64::MAX };
+        let known_start = host.start_times.range(..=row.incarnation).next_back().map_or(0, |(_, started)| *started);
+        // Excuse: "Answers can lack lost records that only this copy has."
+        let known_disk = if host.replaced_at > known_start { host.replaced_at - 1 } else { u64::MAX };
         match host.start_times.range(row.incarnation + 1..).next() {
             // Excuse: "The same holds if all nodes that had heard of this start have lost their disks, or were rolled back."
-            Some((_, started)) if *started < self.disk_replaced_at => *started,
+            Some((_, started)) if *started < self.disk_replaced_at => known_disk.min(*started),
             // Excuse: "Their answers lack the records and copies that it has accepted since."
-            Some(_) if !host.is_established => host.established_until,
-            Some(_) | None => u64::MAX,
+            Some(_) if !host.is_established => known_disk.min(host.established_until),
+            Some(_) => u64::MAX,
+            None => known_disk,
         }
     }
 
