@@ -292,7 +292,8 @@ pub(crate) fn run_logmesh(arguments: &[&str]) -> (ExitStatus, String, String) {
 pub(crate) fn free_address() -> SocketAddr {
     static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     let mut taken = TAKEN.lock().expect("no test panics while it holds the lock");
-    let first = std::process::id() as u16 % (PORTS.1 - PORTS.0);
+    // Processes that start together have neighbouring ids, and must not begin at neighbouring ports.
+    let first = (std::process::id() as u16).wrapping_mul(769) % (PORTS.1 - PORTS.0);
     let port = (0..PORTS.1 - PORTS.0).map(|step| PORTS.0 + (first + step) % (PORTS.1 - PORTS.0)).find(|port| {
         let address = (Ipv4Addr::LOCALHOST, *port);
         !taken.contains(port) && TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
