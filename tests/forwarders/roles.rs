@@ -100,3 +100,20 @@ fn a_single_node_becomes_a_forwarder_and_sends_its_logs() {
     let _web = start_forwarder(forwarder_plan(&mesh, "web", &key));
     assert_arrive_once(&mesh.client(0), r#"{app="shop", host="web"}"#, &sent);
 }
+
+#[test]
+fn a_host_that_enrols_as_soon_as_it_has_left_keeps_its_name() {
+    let _turn = Weight::Light.turn();
+    let mesh = members(1);
+    let (member, key) = (mesh.client(0), create_key(&mesh, &json!({})));
+    let mut web = accepting(mesh.plan("web")).start();
+    web.wait_ready();
+    assert_eq!(web.client().post("/logmesh/v1/leave", &[], b"").unwrap().status, 200);
+    eventually(LONG_TIMEOUT, "it has left", || {
+        (web.client().json("/logmesh/v1/status")["state"] == "left").then_some(())
+    });
+    let body = json!({ "host": "web", "nonce": "0123456789abcdef" }).to_string();
+    let secret = key.split('.').next().unwrap();
+    let reply = member.with_token(secret).post("/logmesh/v1/forward/enrol", &[], body.as_bytes()).unwrap();
+    assert!(reply.text().contains(r#""host":"web""#), "{}", reply.text());
+}

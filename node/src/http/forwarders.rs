@@ -4,7 +4,7 @@ mod batches;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::body::Body;
@@ -37,9 +37,7 @@ pub(super) async fn enrol(State(app): State<SharedApp>, request: Request) -> Res
     let (key, proved) = find_key(&app, &parts).await?;
     let Enrolment { host, nonce } = read_enrolment(body).await?;
     wait_until_current(&app).await?;
-    let members = app.members().await.ok_or(IntakeError::Stopping)?;
-    let is_named = |it: &Member| it.state != MemberState::Departed && it.name.eq_ignore_ascii_case(&host);
-    let is_member = proved.is_none() && members.iter().any(is_named);
+    let is_member = proved.is_none() && is_name_of_member(&app, &host).await?;
     let Proved { host, id } = proved.unwrap_or_else(|| Proved { host, id: key.id_for(&nonce) });
     let mut claims = Claims { id, key: key.terms.id.clone(), host, issued: Clock::timestamp() };
     let keys = take_key(&app, &parts, &key, &claims).await?;
@@ -179,6 +177,20 @@ pub(super) async fn wait_until_current(app: &App) -> Result<(), Refused> {
     })
 }
 
+/// Tells whether a member has this name. Waits for one that is leaving: a host that becomes a forwarder enrols as soon as
+/// its node has left, and gossip brings that news a moment later.
+async fn is_name_of_member(app: &App, name: &str) -> Result<bool, IntakeError> {
+    let is_named = |it: &Member| it.state != MemberState::Departed && it.name.eq_ignore_ascii_case(name);
+    let deadline = Instant::now() + CURRENT_WAIT;
+    loop {
+        let named = Vec::from_iter(app.members().await.ok_or(IntakeError::Stopping)?.into_iter().filter(is_named));
+        if named.iter().all(|it| it.state != MemberState::Leaving) || Instant::now() >= deadline {
+            return Ok(!named.is_empty());
+        }
+        sleep(CURRENT_WAIT / 30).await;
+    }
+}
+
 /// Refuses a key that is closed for this host. Uses up a key that works once.
 async fn take_key(app: &App, parts: &Parts, key: &Key, claims: &Claims) -> Result<Arc<Keys>, Refused> {
     if key.terms.hosts_max == 1 && app.forwarders.keys(&app.policies).closed(key, claims.issued).is_none() {
@@ -229,5 +241,5 @@ const BAD_CREDENTIAL: &str =
     "the credential of this forwarder is unknown, revoked or expired; join again with a new key";
 /// Minimum length of a nonce. With the key, a guessed one would give the credential of another host.
 const NONCE_BYTES_MIN: usize = 16;
-/// Maximum time for which an enrolment waits for the first exchange with other members.
+/// Maximum time for which an enrolment waits for the first exchange with other members, and for a member with its name to leave.
 const CURRENT_WAIT: Duration = Duration::from_secs(3);
