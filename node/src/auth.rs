@@ -16,7 +16,7 @@ use thiserror::Error;
 
 pub(crate) use self::failures::{FAILURES_MAX, PERIOD};
 pub(crate) use self::files::{TokenFileError, TokenFiles};
-pub(crate) use self::grant::{Grant, Right, Rule, Tenants};
+pub(crate) use self::grant::{Grant, Right, Rule, Tenants, read_selector};
 pub(crate) use self::oidc::{Exchange, Oidc, OidcError};
 pub(crate) use self::token::{StoredToken, TOKEN_ROWS, Token};
 

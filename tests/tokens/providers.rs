@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
 
-use crate::harness::{Mesh, Reply, Weight, free_address};
+use crate::harness::{Mesh, Reply, Weight, free_address, now_nanos};
 
 #[test]
 fn the_origin_is_sent_only_while_the_provider_asks_for_it() {
@@ -62,6 +62,41 @@ fn unusable_keys_do_not_replace_good_ones() {
     assert_eq!((status("b"), status("a")), (503, 200));
 }
 
+#[test]
+fn grants_with_selectors_never_give_more_together() {
+    let _turn = Weight::Light.turn();
+    let provider = Provider::start();
+    let admin = provider.mesh.client(0);
+    for (tenant, team) in
+        ["shop", "web", "bank"].into_iter().flat_map(|it| ["cart", "pay", "hr"].map(|team| (it, team)))
+    {
+        let path = format!("/logmesh/v1/lines?app=a&team={team}");
+        assert_eq!(admin.post(&path, &[("x-scope-orgid", tenant)], b"line").unwrap().status, 204);
+    }
+    let person = |groups: &[&str]| admin.with_token(&provider.token_of(groups, "a", "logmesh"));
+    for (groups, tenants, teams) in [
+        (&["cart"][..], "shop", json!(["cart"])),
+        (&["cart", "shop"], "shop", json!(["cart", "hr", "pay"])),
+        (&["cart", "web"], "web", json!(["cart", "hr", "pay"])),
+        (&["cart", "web"], "shop", json!(["cart"])),
+        (&["cart", "web"], "shop|web", json!(["cart"])),
+        (&["cart", "clean"], "shop", json!(["cart"])),
+        (&["cart", "pay"], "shop", json!(["cart"])),
+        (&["cart", "pay"], "bank", json!(["pay"])),
+        (&["cart", "web"], "bank", json!(403)),
+    ] {
+        let reply = person(groups).post("/loki/api/v1/label/team/values", &[("x-scope-orgid", tenants)], b"").unwrap();
+        let found = if reply.status == 200 { reply.json()["data"].take() } else { json!(reply.status) };
+        assert_eq!(found, teams, "{groups:?} {tenants}");
+    }
+    // The preview of a deletion shows lines only to a person who may read all streams.
+    let form = format!("query={{team=`hr`}}&start={}", now_nanos() / 1_000_000_000 - 600);
+    for (reader, count) in [("cart", Value::Null), ("shop", json!(1))] {
+        let preview = person(&["clean", reader]).post("/logmesh/v1/deletions/preview", &[], form.as_bytes()).unwrap();
+        assert_eq!(preview.json()["count"], count, "{reader}");
+    }
+}
+
 /// A provider on loopback, and a node that trusts it.
 struct Provider {
     issuer: String,
@@ -100,14 +135,19 @@ impl Provider {
         let listener = server.block_on(tokio::net::TcpListener::bind(address)).unwrap();
         server.spawn(async { axum::serve(listener, routes).await });
         let mesh = Mesh::start_secure(|plan| {
-            *plan = plan.clone().set("LOGMESH_OIDC_ISSUER", &issuer).set("LOGMESH_OIDC_GRANTS", "shop=read:shop");
+            *plan = plan.clone().set("LOGMESH_OIDC_ISSUER", &issuer).set("LOGMESH_OIDC_GRANTS", GRANTS);
         });
         Self { issuer, script, mesh, _server: server }
     }
 
     fn token(&self, key: &str, audience: &str) -> String {
+        self.token_of(&["shop"], key, audience)
+    }
+
+    fn token_of(&self, groups: &[&str], key: &str, audience: &str) -> String {
         let expires = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() + 600;
-        let claims = json!({ "iss": self.issuer, "aud": audience, "sub": "s", "exp": expires, "nonce": "n", "groups": ["shop"] });
+        let claims =
+            json!({ "iss": self.issuer, "aud": audience, "sub": "s", "exp": expires, "nonce": "n", "groups": groups });
         let parts = [json!({ "alg": "EdDSA", "kid": key }), claims];
         let signed = parts.map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes())).join(".");
         format!("{signed}.{}", BASE64URL_NOPAD.encode(key_pair().sign(signed.as_bytes()).as_ref()))
@@ -146,4 +186,6 @@ fn keys() -> Value {
     json!([{ "kty": "OKP", "crv": "Ed25519", "kid": "a", "x": BASE64URL_NOPAD.encode(key_pair().public_key().as_ref()) }])
 }
 
+const GRANTS: &str = r#"shop=read:shop, web=read:web, clean=delete:shop,
+    cart=read:shop{team="cart", app=~"[a-z]{1,9}"}, pay=read:shop+bank{team="pay"}"#;
 const PAGE: &str = "https://logs.example.com:3100";

@@ -72,11 +72,10 @@ impl TokenFiles {
 
 impl TokenFile {
     fn new(entry: &str) -> Result<Self, String> {
-        let (path, rights, tenants) =
-            parse_entry(entry).map_err(|why| why.replace("VALUE", "FILE").replace("team=", "/etc/team="))?;
-        let path = PathBuf::from(path);
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let file = Self { grant: Grant { rights, tenants, ..Grant::admin(&name) }, path, present: Mutex::default() };
+        let grant = parse_entry(entry).map_err(|why| why.replace("VALUE", "FILE").replace("team=", "/etc/team="))?;
+        let path = PathBuf::from(&grant.name);
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let file = Self { grant: Grant { name, ..grant }, path, present: Mutex::default() };
         file.load().map(|_| file)
     }
 

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use logmesh_api::hosts::ALL_TENANTS;
+use logmesh_logql::{RegexAllowance, Selector, StreamMatcher};
+use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::config::check_tenant;
 use logmesh_runtime::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
@@ -140,17 +142,50 @@ impl Rule {
     }
 }
 
-/// Parses an entry of a setting, such as `team=read+delete:shop+web`, `auditors=read:*` or `operators=admin`.
-pub(super) fn parse_entry(entry: &str) -> Result<(&str, BTreeSet<Right>, Tenants), &'static str> {
-    let form = "write VALUE=RIGHTS:TENANTS, such as team=read+delete:shop, or VALUE=admin";
-    let (value, grant) = entry.rsplit_once('=').filter(|(value, _)| !value.is_empty()).ok_or(form)?;
+/// Parses an entry of a setting, such as `team=read+delete:shop+web`, `cart=read:shop{team="cart"}`, `auditors=read:*` or
+/// `operators=admin`. The part before the rights becomes the name of the grant.
+pub(super) fn parse_entry(entry: &str) -> Result<Grant, String> {
+    if !entry.ends_with('}') {
+        return Ok(parse_rights(entry)?);
+    }
+    // Both the value and the selector can contain braces and `=`.
+    let mut splits = entry.match_indices('{').map(|(at, _)| (parse_rights(&entry[..at]), &entry[at..]));
+    let first = splits.next().ok_or(ENTRY_FORM)?;
+    let (grant, selector) = if first.0.is_ok() { first } else { splits.find(|(it, _)| it.is_ok()).unwrap_or(first) };
+    let grant = grant?;
+    Ok(Grant { selector: Some(read_selector(selector, &grant.rights)?), ..grant })
+}
+
+/// Checks the selector of a grant with these rights, and returns its printed form.
+pub(crate) fn read_selector(text: &str, rights: &BTreeSet<Right>) -> Result<String, String> {
+    if rights.iter().any(|right| !matches!(right, Right::Read | Right::Save | Right::Alert)) {
+        return Err("a selector restricts only reading, views and alerts; grant the other rights separately".to_owned());
+    }
+    let selector = RegexAllowance::default().parse_selector(text).map_err(|error| format!("selector: {error}"))?;
+    // A limit can turn a label into metadata. `{team!="a"}` would then match the records of that team.
+    let matchers = &selector.selector().matchers;
+    for name in matchers.iter().map(|matcher| &matcher.name) {
+        let of_label = Selector { matchers: matchers.iter().filter(|other| other.name == *name).cloned().collect() };
+        if StreamMatcher::new(&of_label).is_ok_and(|of_label| of_label.matches(&Labels::default())) {
+            return Err(format!("selector: it also matches streams without the label {name}; add {name}!=\"\""));
+        }
+    }
+    Ok(selector.to_string())
+}
+
+/// Parses an entry without a selector.
+fn parse_rights(entry: &str) -> Result<Grant, &'static str> {
+    let (value, grant) = entry.rsplit_once('=').filter(|(value, _)| !value.is_empty()).ok_or(ENTRY_FORM)?;
     let is_global = matches!(grant, "admin" | "metrics");
-    let (rights, tenants) = if is_global { (grant, ALL_TENANTS) } else { grant.split_once(':').ok_or(form)? };
+    let (rights, tenants) = if is_global { (grant, ALL_TENANTS) } else { grant.split_once(':').ok_or(ENTRY_FORM)? };
     let rights: BTreeSet<Right> = rights.split('+').map(str::parse).collect::<Result<_, _>>()?;
     if rights.contains(&Right::Admin) && tenants != ALL_TENANTS {
         return Err("an admin has all rights for all tenants; write VALUE=admin, or name other rights");
     }
     tenants.split('+').try_for_each(check_tenant)?;
     let named = BTreeSet::from_iter(tenants.split('+').map(str::to_owned));
-    Ok((value, rights, if named.contains(ALL_TENANTS) { Tenants::All } else { Tenants::Only(named) }))
+    let tenants = if named.contains(ALL_TENANTS) { Tenants::All } else { Tenants::Only(named) };
+    Ok(Grant { rights, tenants, ..Grant::admin(value) })
 }
+
+const ENTRY_FORM: &str = "write VALUE=RIGHTS:TENANTS, such as team=read+delete:shop, or VALUE=admin";

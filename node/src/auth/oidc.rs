@@ -54,15 +54,16 @@ impl Oidc {
         Ok(Some(Self { settings: settings.clone(), roles, provider, keys, exchanges }))
     }
 
-    /// Returns the rights of `token` on a route with `rule`. The caller must check the grant's expiry.
-    pub(crate) async fn grant(&self, token: &str, rule: Rule) -> Result<Grant, Denied> {
+    /// Returns the rights of `token` on a route with `rule`, for a request that names `tenants`. The caller must check the
+    /// grant's expiry, and whether it covers them.
+    pub(crate) async fn grant(&self, token: &str, rule: Rule, tenants: &[&str]) -> Result<Grant, Denied> {
         let claims = self.verify(token).await?;
         let (name, claim) = (claims.name(), &self.settings.claim);
-        let Some((rights, tenants)) = self.roles.select(&claims.values(claim), rule) else {
+        let Some(grant) = self.roles.select(&claims.values(claim), rule, tenants) else {
             let sentence = format!("{name} has no rights here: no value of the claim {claim:?} is in oidc.grants");
             return Err(Denied::Forbidden(sentence));
         };
-        Ok(Grant { name, id: None, tenants, rights, selector: None, expires: Some(claims.expires()) })
+        Ok(Grant { name, expires: Some(claims.expires()), ..grant })
     }
 
     /// Returns the values that a browser needs for an authorization request.

@@ -16,7 +16,7 @@ use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::mesh::Join;
 use tracing::warn;
 
-use super::caller::Caller;
+use super::caller::{Caller, named_tenants};
 use super::connections::count_as_idle;
 use super::refusal::Refused;
 use super::{audit, body};
@@ -26,19 +26,21 @@ use crate::auth::{Auth, Denied, FAILURES_MAX, Grant, PERIOD, Rule, StoredToken, 
 impl Auth {
     async fn authenticate(&self, app: &App, request: &Parts, address: IpAddr, rule: Rule) -> Result<Grant, Refused> {
         let credential = credential(&request.headers)?;
-        let granted =
-            self.grant_of(app, &credential, rule).await.and_then(|grant| app.check_validity(&grant).map(|()| grant));
+        let granted = self.grant_of(app, &credential, rule, request).await;
+        let granted = granted.and_then(|grant| app.check_validity(&grant).map(|()| grant));
         granted.map_err(|refused| self.on_failure(app, refused, request, (&credential, address)))
     }
 
-    async fn grant_of(&self, app: &App, credential: &str, rule: Rule) -> Result<Grant, Refused> {
+    async fn grant_of(&self, app: &App, credential: &str, rule: Rule, request: &Parts) -> Result<Grant, Refused> {
         let token = Token::from(credential);
         if let Some(grant) = self.files.verify(&token) {
             return Ok(grant);
         }
         // The tokens of the mesh contain no dots.
         if let Some(oidc) = self.oidc.as_ref().filter(|_| credential.contains('.')) {
-            return Ok(oidc.grant(credential, rule).await?);
+            let named = named_tenants(request);
+            let tenants = Vec::from_iter(named.iter().flat_map(|value| value.split('|')));
+            return Ok(oidc.grant(credential, rule, &tenants).await?);
         }
         let row = app.policies.watch().borrow().get(&format!("{TOKEN_ROWS}{}", token.id())).map(StoredToken::from);
         // Every attempt costs one hash, whether or not its id exists.

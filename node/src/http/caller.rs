@@ -33,14 +33,8 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// Browsers cannot set the headers of a WebSocket, so a tail can name its tenant in a parameter. The header takes
-    /// precedence, so a proxy can still decide the tenant.
     pub(super) fn new(grant: Arc<Grant>, request: &Parts) -> Self {
-        let values = request.headers.get_all("x-scope-orgid").iter();
-        let mut requested: Vec<String> = values.map(|value| value.to_str().unwrap_or("").to_owned()).collect();
-        if requested.is_empty() && request.uri.path() == tail::PATH {
-            requested.extend(Params::read(&request.uri, &Bytes::new()).first("tenant").map(str::to_owned));
-        }
+        let requested = named_tenants(request);
         Self { grant, requested, audited: Arc::default(), is_exempt: Arc::default(), is_accepted: Arc::default() }
     }
 
@@ -129,6 +123,17 @@ impl<S: Sync> FromRequestParts<S> for Caller {
     async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Refused> {
         Self::of(request)
     }
+}
+
+/// Returns the values of `X-Scope-OrgID`. Browsers cannot set the headers of a WebSocket, so a tail can name its tenant in a
+/// parameter. The header takes precedence, so a proxy can still decide the tenant.
+pub(super) fn named_tenants(request: &Parts) -> Vec<String> {
+    let values = request.headers.get_all("x-scope-orgid").iter();
+    let mut named: Vec<String> = values.map(|value| value.to_str().unwrap_or("").to_owned()).collect();
+    if named.is_empty() && request.uri.path() == tail::PATH {
+        named.extend(Params::read(&request.uri, &Bytes::new()).first("tenant").map(str::to_owned));
+    }
+    named
 }
 
 /// Maximum tenants per query, because each needs its own scan. A guess.

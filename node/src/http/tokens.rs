@@ -7,8 +7,6 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use logmesh_api::tokens::{self, Identity, NewToken};
-use logmesh_logql::{RegexAllowance, Selector, StreamMatcher};
-use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::config::{check_tenant, show_duration};
@@ -18,7 +16,7 @@ use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::app::SharedApp;
-use crate::auth::{Grant, Right, StoredToken, TOKEN_ROWS, Tenants, Token};
+use crate::auth::{Grant, Right, StoredToken, TOKEN_ROWS, Tenants, Token, read_selector};
 
 /// `GET /logmesh/v1/whoami`
 pub(super) async fn whoami(State(app): State<SharedApp>, caller: Caller) -> SortedJson<Identity> {
@@ -92,11 +90,12 @@ fn read_grant(params: &Params, id: &str, now: Timestamp) -> Result<Grant, Refuse
     if name.len() > NAME_BYTES_MAX || !name.chars().all(|letter| letter.is_alphanumeric() || "-_.@".contains(letter)) {
         return Err(Refused::bad_request(format!("a name can have up to {NAME_BYTES_MAX} letters, digits or -_.@")));
     }
+    let selector = params.first("selector").map(|selector| read_selector(selector, &rights)).transpose();
     Ok(Grant {
         name: name.to_owned(),
         id: Some(id.to_owned()),
         tenants: read_tenants(params, &rights)?,
-        selector: params.first("selector").map(|selector| read_selector(selector, &rights)).transpose()?,
+        selector: selector.map_err(Refused::bad_request)?,
         rights,
         expires: Some(now.saturating_add(lifetime)),
     })
@@ -112,27 +111,6 @@ fn read_tenants(params: &Params, rights: &BTreeSet<Right>) -> Result<Tenants, Re
         (false, 1..=TENANTS_MAX) => Ok(Tenants::Only(named)),
         (false, _) => Err(Refused::bad_request(format!("a token can name at most {TENANTS_MAX} tenants"))),
     }
-}
-
-fn read_selector(text: &str, rights: &BTreeSet<Right>) -> Result<String, Refused> {
-    if rights.iter().any(|right| !matches!(right, Right::Read | Right::Save | Right::Alert)) {
-        return Err(Refused::bad_request(
-            "a selector restricts only reading, views and alerts; create another token for the other rights",
-        ));
-    }
-    let selector = RegexAllowance::default()
-        .parse_selector(text)
-        .map_err(|error| Refused::bad_request(format!("selector: {error}")))?;
-    // A limit can turn a label into metadata. `{team!="a"}` would then match the records of that team.
-    let matchers = &selector.selector().matchers;
-    for name in matchers.iter().map(|matcher| &matcher.name) {
-        let of_label = Selector { matchers: matchers.iter().filter(|other| other.name == *name).cloned().collect() };
-        if StreamMatcher::new(&of_label).is_ok_and(|of_label| of_label.matches(&Labels::default())) {
-            let sentence = format!("selector: it also matches streams without the label {name}; add {name}!=\"\"");
-            return Err(Refused::bad_request(sentence));
-        }
-    }
-    Ok(selector.to_string())
 }
 
 const PARAMS: [&str; 6] = ["name", "tenant", "all_tenants", "right", "selector", "expires"];

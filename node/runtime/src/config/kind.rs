@@ -102,7 +102,7 @@ pub(super) mod list {
 pub(super) mod globs {
     pub(in crate::config) use super::list::show;
 
-    /// Reads a list. A comma within braces belongs to its glob.
+    /// Reads a list. A comma within braces belongs to its glob or selector.
     pub(in crate::config) fn read(typed: &str) -> Result<Vec<String>, String> {
         let globs = logmesh_collect::split_outside_braces(typed).into_iter().map(str::trim);
         Ok(globs.filter(|glob| !glob.is_empty()).map(str::to_owned).collect())

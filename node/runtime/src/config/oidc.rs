@@ -20,7 +20,7 @@ pub struct OidcSettings {
     pub scopes: Vec<String>,
     /// The claim whose values select from `grants`.
     pub claim: String,
-    /// Entries of the form `VALUE=RIGHTS:TENANTS`.
+    /// Entries of the form `VALUE=RIGHTS:TENANTS`, perhaps followed by a selector.
     pub grants: Vec<String>,
     /// The certificates to trust instead of those of the system.
     pub ca: Option<PathBuf>,

@@ -201,7 +201,7 @@ settings! {
     "http.open_metrics": own.open_metrics as switch, --"open-metrics";
     /// Files that each contain a token for this node, with its rights, such as "/run/secrets/grafana=read:*" and
     /// "/run/secrets/admin=admin". The node reloads them when they change.
-    "http.token_files": own.token_files as list;
+    "http.token_files": own.token_files as globs;
     /// Another host name under which clients reach the HTTP API, such as the public name of a reverse proxy. A node with
     /// TLS accepts all names. Otherwise, a node on a loopback address answers only to loopback names and to these, and a
     /// node on another address refuses unknown names only from web browsers and Grafana. Grafana needs no entry if the node
@@ -226,7 +226,8 @@ settings! {
     /// The claim whose values give rights. Dots separate nested names, as in realm_access.roles.
     "oidc.claim": own.oidc.claim as text;
     /// The rights for values of the claim, such as "shop-team=read+delete:shop+web", "support=read:*" and "ops=admin".
-    "oidc.grants": own.oidc.grants as list;
+    /// A selector can follow the tenants, as in `cart-team=read:shop{team="cart"}`.
+    "oidc.grants": own.oidc.grants as globs;
     /// PEM file with the certificates that verify the provider, instead of those of the system.
     "oidc.ca": own.oidc.ca as optional_path;
     /// Socket that receives syslog, GELF or Fluent Forward, such as syslog+udp://127.0.0.1:5514. The protocols are
