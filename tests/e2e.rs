@@ -8,6 +8,7 @@ use harness::installed;
 mod alerts;
 mod allocator;
 mod archive;
+mod assistants;
 mod backup;
 mod bad_clients;
 mod balance;

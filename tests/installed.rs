@@ -40,6 +40,16 @@ pub(crate) fn lezer() -> PathBuf {
     npm("clients-lezer", &["@grafana/lezer-logql@0.3.0", "@lezer/lr@1.4.14"])
 }
 
+/// Like [`python`], with the official client for the Model Context Protocol. It also brings a validator for JSON Schema.
+pub(crate) fn mcp_python() -> PathBuf {
+    pip("clients-mcp-python", &["mcp==2.3.0"])
+}
+
+/// Like [`node`], with the official client for the Model Context Protocol.
+pub(crate) fn mcp_node() -> PathBuf {
+    npm("clients-mcp-node", &["@modelcontextprotocol/sdk@1.32.2"])
+}
+
 /// Returns a directory with the files of the packages in [`RSYSLOG`]. Installing them would remove syslog-ng.
 pub(crate) fn rsyslog() -> PathBuf {
     install("clients-rsyslog", RSYSLOG, |directory| {

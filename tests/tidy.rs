@@ -329,7 +329,7 @@ const CRATES: Uses = &[
         ],
     ),
     ("node/alerts", &["analysis", "api", "logql", "protocol", "query", "runtime", "store", "template"]),
-    ("node/mcp", &["api"]),
+    ("node/mcp", &["analysis", "api", "base", "logql"]),
 ];
 
 /// The crates whose modules have an order.

@@ -13,6 +13,7 @@ use std::time::Duration;
 use clap::Args;
 use logmesh::Connector;
 use logmesh::api::push::{RECORDS, RecordCounts};
+use logmesh::api::slices::CATEGORIZE;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -351,8 +352,6 @@ impl ClientError {
 /// The default address of a node. It has no scheme, so that `--ca` selects https.
 pub(super) const DEFAULT_URL: &str = "127.0.0.1:3100";
 
-/// The header for [`Client::categorizes`].
-const CATEGORIZE: (&str, &str) = ("x-loki-response-encoding-flags", "categorize-labels");
 /// Maximum time to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 

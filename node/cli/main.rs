@@ -40,6 +40,7 @@ mod limits;
 mod location;
 mod loki_push;
 mod manual;
+mod mcp;
 mod node_names;
 mod output;
 mod period;
@@ -110,6 +111,10 @@ enum Command {
     /// Writes a file for each tenant and hour, to a directory or a bucket. Run it again to continue after an interruption, to
     /// add hours, or to write those again that have late records or deletions.
     Export(export::Export),
+    /// Let an AI assistant search the logs, with the Model Context Protocol over the standard input and output
+    ///
+    /// The tools only read, with the rights and limits of the token.
+    Mcp(mcp::Mcp),
     /// Manage alerting and recording rules, their receivers and silences
     Alerts(alerts::Alerts),
     /// Delete log entries on all nodes, after showing them
@@ -216,6 +221,7 @@ impl Cli {
             Command::Baseline(baseline) => baseline.run(),
             Command::Experiment(experiment) => experiment.run(),
             Command::Export(export) => export.run(),
+            Command::Mcp(mcp) => mcp.run(),
             Command::Alerts(alerts) => alerts.run(),
             Command::Delete(delete) => delete.run(),
             Command::Backup(backup) => backup.run(),

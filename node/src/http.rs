@@ -19,6 +19,7 @@ mod lenient;
 mod limits;
 mod login;
 mod lookup;
+mod mcp;
 mod missing;
 mod page;
 mod params;

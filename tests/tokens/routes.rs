@@ -280,9 +280,11 @@ const WITHOUT_STORED_LOGS: &[&str] = &[
     "/test",
     "/words",
     "/why",
+    "/mcp",
 ];
 /// Routes for readers that return nothing from records, so that the audit trail leaves them out.
 const WITHOUT_LINES: &[&str] = &[
+    "/mcp",
     "/drilldown-limits",
     "/status",
     "/members",

@@ -23,3 +23,5 @@ impl Default for SliceState {
 
 /// The route that answers a log query in parts.
 pub const SEARCH_PATH: &str = "/logmesh/v1/search";
+/// The header that asks for the labels of streams apart from metadata and fields.
+pub const CATEGORIZE: (&str, &str) = ("x-loki-response-encoding-flags", "categorize-labels");

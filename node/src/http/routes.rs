@@ -7,7 +7,7 @@ use axum::extract::{DefaultBodyLimit, State};
 use axum::handler::Handler;
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{MethodRouter, get, post};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use logmesh_api::forwarding::{BATCHES_PATH, ENROL_PATH, REPORT_PATH};
 use logmesh_api::hosts::{KEYS_PATH, REVOKE_PATH};
 use logmesh_api::transfer::{ARCHIVE_PATH, EXTENTS_PATH, INVENTORY_PATH, OBJECT_PATH, SNAPSHOT_PATH, STATE_PATH};
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::access::{self, Access};
 use super::push::{elasticsearch, grpc, refusals};
 use super::{
-    admin, audit, auth, baselines, changes, delete, forwarders, hosts, latency, limits, login, page, push, read,
+    admin, audit, auth, baselines, changes, delete, forwarders, hosts, latency, limits, login, mcp, page, push, read,
     receivers, retention, ruler, rules, settings, silences, tail, tokens, transfer, views,
 };
 use crate::app::{App, SharedApp};
@@ -42,14 +42,16 @@ pub(crate) fn router(app: SharedApp) -> Router {
         };
         router = router.route(path, handlers.route_layer(from_fn_with_state((app.clone(), rule), auth::check)));
     }
-    router
+    let router = router
         .fallback(admin::not_found)
         .method_not_allowed_fallback(admin::wrong_method)
         // The module `body` limits the size instead, because its error message names the setting.
         .layer(DefaultBodyLimit::disable())
         .layer(from_fn_with_state(Arc::new(access), access::check))
         .layer(from_fn(refusals::translate))
-        .with_state(app)
+        .with_state(app);
+    // The tools for assistants send their requests to the other routes.
+    router.clone().layer(Extension(router))
 }
 
 fn table(app: &App) -> impl Iterator<Item = (Rule, (&'static str, MethodRouter<SharedApp>))> {
@@ -63,6 +65,8 @@ fn table(app: &App) -> impl Iterator<Item = (Rule, (&'static str, MethodRouter<S
         (Rule::Needs(Right::Push), elasticsearch::pushes()),
         (Rule::Needs(Right::Read), reads()),
         (Rule::Needs(Right::Read), unaudited(descriptions())),
+        // The audit trail has the requests of the tools instead.
+        (Rule::Needs(Right::Read), unaudited(vec![("/logmesh/v1/mcp", post(mcp::serve))])),
         (Rule::Needs(Right::Read), ruler::alerts()),
         (Rule::Needs(Right::Read), unaudited(ruler::groups())),
         (Rule::Needs(Right::Alert), ruler::changes()),

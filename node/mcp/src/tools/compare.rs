@@ -1,0 +1,104 @@
+//! `compare`: the fields in which the selected lines differ from earlier ones, or from the others.
+
+use std::time::Duration;
+
+use logmesh_analysis::compare::{Finding, LINES_MIN, Measure, Report, Verdict};
+use logmesh_api::wording::measurement;
+use logmesh_base::time::TimeRange;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::Tool;
+use crate::answer::{Failure, List};
+use crate::call::{Call, Selection, read_time};
+use crate::text::{name, sentence, time};
+use crate::why::explain;
+
+/// Answers "what is different here?": finds the labels and fields in which the selected lines differ from a baseline.
+/// Select the time of an incident and compare with earlier, or select the errors and compare with others.
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default)]
+pub(super) struct Compare {
+    #[serde(flatten)]
+    selection: Selection,
+    /// The baseline: the same query in the preceding range (earlier, the default), or all other lines of the range (others).
+    against: Against,
+    /// Another query for the baseline. Selected lines never count for it.
+    baseline_query: String,
+    /// Another start for the baseline, such as now-25h. It is as long as the range.
+    baseline_start: String,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum Against {
+    #[default]
+    Earlier,
+    Others,
+}
+
+impl Tool for Compare {
+    async fn run(self, call: &mut Call) -> Result<(), Failure> {
+        let log = call.select(&self.selection, &[]).await?;
+        let (query, range, baseline_range) = (log.to_string(), call.range, self.baseline_range(call.range)?);
+        let baseline = match self.against == Against::Earlier && self.baseline_query.is_empty() {
+            true => query.clone(),
+            false => call.translate(&self.baseline_query).await?.to_string(),
+        };
+        let [start, end] = [baseline_range.start, baseline_range.end].map(time);
+        // The page compares a selection with the rest of its range.
+        if baseline == query && baseline_range.end == range.start {
+            let selection = format!("{}/{}", time(range.start), time(range.end));
+            call.link("/", &[("query", &query), ("start", &start), ("selection", &selection), ("compare", "true")]);
+        }
+        let parameters =
+            [("query", &*query), ("baseline_query", &baseline), ("baseline_start", &start), ("baseline_end", &end)];
+        let report: Report = call.read("/logmesh/v1/compare", &parameters, "/data").await?;
+        let total = call.count(&log).await?;
+        call.fact("matching lines", total);
+        call.fact("baseline", format!("{start} to {end}, {}", sentence(&baseline)));
+        let (selected, others) = (report.selection.examined, report.baseline.examined);
+        call.fact("examined", format!("{selected} of the matching lines, and {others} lines of the baseline"));
+        match report.verdict {
+            Verdict::TooFewLines if total == 0 => explain(call, &self.selection.query, &log).await,
+            Verdict::TooFewLines => call.fact("empty because", format!("each side needs at least {LINES_MIN} lines")),
+            Verdict::Alike => call.fact("empty because", "no difference is both large and unlikely to be chance"),
+            Verdict::Different => {}
+        }
+        call.list(List::new("differences, largest first, as selection vs baseline", report.findings.iter().map(row)));
+        Ok(())
+    }
+}
+
+impl Compare {
+    fn baseline_range(&self, range: TimeRange) -> Result<TimeRange, Failure> {
+        let length = Duration::from_nanos(range.nanos());
+        let start = match self.against {
+            _ if !self.baseline_start.is_empty() => read_time("baseline_start", &self.baseline_start)?,
+            Against::Earlier => range.start.saturating_sub(length),
+            Against::Others => range.start,
+        };
+        Ok(TimeRange { start, end: start.saturating_add(length) })
+    }
+}
+
+fn row(finding: &Finding) -> String {
+    let mut with = Vec::from_iter(finding.with.iter().take(WITH_MAX).map(subject));
+    with.extend((finding.with.len() > WITH_MAX).then(|| format!("[{} more left out]", finding.with.len() - WITH_MAX)));
+    let with = if with.is_empty() { String::new() } else { format!("; nearly the same lines: {}", with.join(", ")) };
+    let [selection, baseline] = [finding.selection, finding.baseline].map(|it| measurement(&finding.measure, it));
+    format!("{}: {selection} vs {baseline}{with}", subject(finding))
+}
+
+fn subject(Finding { field, measure, .. }: &Finding) -> String {
+    match measure {
+        Measure::Value { value } => format!("{}={}", name(field), name(value)),
+        Measure::Presence => format!("any {}", name(field)),
+        Measure::Numbers { percentile, .. } => format!("percentile {percentile} of {}", name(field)),
+        // Only comparisons for drift have these.
+        Measure::Outside { .. } | Measure::Numeric | Measure::Unknown => name(field),
+    }
+}
+
+/// Maximum differences that are named next to another one.
+const WITH_MAX: usize = 4;

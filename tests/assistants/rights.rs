@@ -1,0 +1,84 @@
+//! The tools have the rights, the selector, the limits and the audit trail of their token.
+
+use serde_json::{Value, json};
+
+use super::{ACCEPT, JSON, PATH, SECOND, SELECTING, SHOP, TOKENS, call, fire, push, recently, try_call};
+use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually, run_logmesh};
+use crate::tokens::create;
+
+/// Compares the answers before and after hidden streams arrive, and an alert about them fires.
+#[test]
+fn a_token_with_a_selector_learns_nothing_of_other_streams() {
+    let _turn = Weight::Heavy.turn();
+    let mesh = Mesh::start(1, TOKENS);
+    let (admin, time) = (mesh.client(0), recently());
+    let lines = |line: &'static str| (0..20).map(move |at| (time + at, line.to_owned()));
+    push(&admin, &json!({ "app": "a", "team": "cart" }), lines("n=1"));
+    let [all, limited] = ["", " --selector {team=`cart`}"]
+        .map(|flag| admin.with_token(&create(&mesh.nodes[0], &format!("--right read --tenant shop{flag}"))));
+    let calls = calls(time);
+    let answers = |client: &Client| Vec::from_iter(calls.iter().map(|(tool, it)| try_call(client, tool, it)));
+    let [all_before, before] = [&all, &limited].map(answers);
+    push(&admin, &json!({ "app": "a", "team": "hidden", "secret": "s" }), lines("level=error pin=7 n=9"));
+    push(&admin, &json!({ "app": "b", "team": "hidden" }), [(time - 3600 * SECOND, "earlier".to_owned())]);
+    fire(&admin, "{team=`hidden`}");
+    let [all_after, after] = [&all, &limited].map(answers);
+    for (at, (tool, arguments)) in calls.iter().enumerate() {
+        assert_ne!(all_before[at], all_after[at], "{tool} {arguments} does not find the hidden streams");
+        assert!(after[at].is_ok() && before[at] == after[at], "{:?}\n{:?}", before[at], after[at]);
+    }
+}
+
+#[test]
+fn calls_are_checked_limited_and_audited_like_queries() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, TOKENS);
+    let (admin, node) = (mesh.client(0), &mesh.nodes[0]);
+    let with = |flags: &str| admin.with_token(&create(node, flags));
+    let list = br#"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#;
+    for (client, site, status) in [
+        (admin.without_token(), "none", 401),
+        (with("--right push --tenant shop"), "none", 403),
+        (with("--right read --tenant bank"), "none", 403),
+        (admin.clone(), "cross-site", 403),
+        (admin.clone(), "none", 200),
+    ] {
+        assert_eq!(client.post(PATH, &[JSON, ACCEPT, SHOP, ("sec-fetch-site", site)], list).unwrap().status, status);
+    }
+    let reader = with("--right read --tenant shop --name robot");
+    call(&reader, "search", &json!({ "query": "needle" }));
+    let (url, token) = (admin.url(""), format!("{}/admin.token", node.plan.data.display()));
+    eventually(SHORT_TIMEOUT, "the search is recorded", || {
+        let query = "{service_name=`logmesh`} |= `robot from 127.0.0.1: 200` |= `needle` |= `via=\"mcp\"`";
+        let (_, trail, _) =
+            run_logmesh(&["query", query, "--tenant=logmesh:audit", "--node", &url, "--token-file", &token]);
+        trail.contains("/query_range").then_some(())
+    });
+    assert_eq!(
+        admin.post("/logmesh/v1/limits?tenant=shop&name=query.range_max&value=2h", &[], b"").unwrap().status,
+        200
+    );
+    for tool in SELECTING {
+        let refusal = try_call(&reader, tool, &json!({ "since": "3h" })).unwrap_err();
+        assert!(refusal.contains("longer than the maximum"), "{refusal}");
+    }
+}
+
+/// Returns calls of all tools, with a fixed range around `time`.
+fn calls(time: u64) -> Vec<(&'static str, Value)> {
+    let queries = ["", "pin:7", "hidden", "{team=`hidden`}", "{secret=`x`}", "{app=`b`}", "{app=`a`} |= `pin`"];
+    let mut calls = Vec::from_iter(SELECTING.iter().flat_map(|tool| queries.map(|it| (*tool, json!({ "query": it })))));
+    calls.extend([
+        ("aggregate", json!({ "by": ["pin"], "step": "10m" })),
+        ("aggregate", json!({ "query": "absent_over_time({team=`hidden`}[1h])" })),
+        ("compare", json!({ "query": "team:cart", "against": "others" })),
+        ("alerts", json!({})),
+    ]);
+    for (_, arguments) in &mut calls {
+        arguments["start"] = (time - 60 * SECOND).to_string().into();
+        arguments["end"] = (time + 1740 * SECOND).to_string().into();
+    }
+    let context = |query| ("context", json!({ "time": time.to_string(), "query": query, "scope": "all" }));
+    calls.extend(["", "team:hidden"].map(context));
+    calls
+}
