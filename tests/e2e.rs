@@ -45,6 +45,7 @@ mod kill_in_turn;
 mod kubernetes;
 mod malformed;
 mod neighbours;
+mod openapi;
 mod outsiders;
 mod page;
 mod partition;

@@ -52,6 +52,9 @@ soak-kubernetes: $(BUILD_TESTED) ## run the chart and the manifests on a real cl
 soak-neighbours: setup-tests ## overload a node, and check its memory
 	$(E2E) neighbours:: -- --ignored --nocapture
 
+soak-openapi: setup-tests ## send generated requests to the routes of the OpenAPI description, with schemathesis
+	$(E2E_DEBUG) openapi:: -- --ignored --nocapture
+
 soak-operator: setup-tests $(BUILD_TESTED) ## play an operator with 100 new seeds (needs root; ARGS=--help)
 	python3 -B tests/operator/run.py "$(TESTED)" --seeds 100 $(ARGS)
 

@@ -21,6 +21,7 @@ mod login;
 mod lookup;
 mod mcp;
 mod missing;
+mod openapi;
 mod page;
 mod params;
 mod push;

@@ -77,7 +77,8 @@ impl Comparison {
 }
 
 /// The result of a comparison. Its JSON is part of the HTTP API.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
+#[schemars(rename = "ComparisonReport")]
 pub struct Report {
     /// Whether the sets differ.
     pub verdict: Verdict,
@@ -111,7 +112,7 @@ impl Report {
 }
 
 /// Whether two sets differ.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
     /// There are findings.
@@ -123,7 +124,7 @@ pub enum Verdict {
 }
 
 /// The size of a set.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct SetSize {
     /// Number of lines.
     pub lines: u64,
@@ -132,7 +133,7 @@ pub struct SetSize {
 }
 
 /// A difference in one field.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Finding {
     /// The name of the field.
     pub field: String,
@@ -156,7 +157,7 @@ pub struct Finding {
 }
 
 /// A kind of difference.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Change {
     /// The distribution differs.
@@ -178,7 +179,7 @@ pub enum Change {
 }
 
 /// The quantity that a finding measures.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Measure {
     /// The share of lines in which the field has a value, from 0 to 1.
@@ -211,7 +212,7 @@ pub enum Measure {
 }
 
 /// The unit of numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Unit {
     /// Plain numbers.
@@ -223,7 +224,7 @@ pub enum Unit {
 }
 
 /// Where a line has a field. A client needs this to write a filter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FieldSource {
     /// The labels of the stream.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The part of the status about the archive.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Archive {
     /// The directory or the bucket. `None` if the node lacks the setting, or the client is no admin.

@@ -4,7 +4,7 @@ use logmesh_analysis::compare::Outline;
 use serde::{Deserialize, Serialize};
 
 /// A saved baseline, without its distributions. [`LIST_PATH`] answers with a list of them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Baseline {
     /// Identifies this version of the baseline.
@@ -40,7 +40,8 @@ pub struct Baseline {
 }
 
 /// The answer to a request that saves a baseline.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
+#[schemars(rename = "SavedBaseline")]
 pub struct Saved {
     /// The baseline.
     #[serde(flatten)]

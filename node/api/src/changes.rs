@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The answer of [`HISTORY_PATH`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct History {
     /// The latest changes, the newest first.
@@ -13,7 +13,7 @@ pub struct History {
 }
 
 /// A change in the history. [`UNDO_PATH`] answers with the one that it has taken back.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct PastChange {
     /// The id.
@@ -36,8 +36,9 @@ pub struct PastChange {
 }
 
 /// Two values of a rule, a limit, a class, an assignment or a setting, as people read them.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
+#[schemars(rename = "ChangedValue")]
 pub struct Difference {
     /// The thing that changes, such as `rule probes` or `mesh.copies`.
     pub subject: String,
@@ -48,7 +49,7 @@ pub struct Difference {
 }
 
 /// The answer of a route below [`PREVIEW_PATH`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Effect {
     /// The present value and the new one.
@@ -69,7 +70,7 @@ pub struct Effect {
 }
 
 /// The stored records that a change concerns.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Impact {
     /// The records that were counted, such as `records of the last 1h`.
@@ -81,7 +82,7 @@ pub struct Impact {
 }
 
 /// The part of an [`Impact`] that concerns one tenant.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct TenantImpact {
     /// The tenant.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::open_enum::open_enum;
 
 /// A delete request. `GET` on [`PATH`] answers with a list of these. Times are seconds since the epoch.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct DeleteRequest {
     /// The id that cancels the request.
@@ -38,7 +38,7 @@ open_enum! {
 }
 
 /// The answer to `GET` on [`STATUS_PATH`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct ErasureStatus {
     /// The requests of the tenant, the oldest first.
@@ -50,7 +50,7 @@ pub struct ErasureStatus {
 }
 
 /// A place that erasures do not reach.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Untouched {
     /// The kind of place.
@@ -84,7 +84,7 @@ open_enum! {
 }
 
 /// A delete request, and how far it has come. `POST` on [`STATUS_PATH`] and on [`ERASE_PATH`] answers with one.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct RequestProgress {
     /// The request.
@@ -122,7 +122,7 @@ open_enum! {
 }
 
 /// A node that may have erased records.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct NodeRemains {
     /// The id.
@@ -150,8 +150,9 @@ open_enum! {
 }
 
 /// The answer of [`PREVIEW_PATH`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
+#[schemars(rename = "DeletionPreview")]
 pub struct Preview {
     /// The number of entries that the request would delete. `None` if the token cannot read them.
     pub count: Option<u64>,

@@ -11,7 +11,7 @@ use logmesh_base::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// The answer of [`EXPORT_PATH`]: what a request may export.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Export {
     /// The tenants.
@@ -25,7 +25,7 @@ pub struct Export {
 }
 
 /// The answer of [`HOURS_PATH`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Hours {
     /// The hours that have batches, in order.
@@ -39,7 +39,7 @@ pub struct Hours {
 }
 
 /// The batches of one hour.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Hour {
     /// The number of the hour since 1970.
@@ -51,7 +51,7 @@ pub struct Hour {
 }
 
 /// Batches that are best read together.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Portion {
     /// The batches.
@@ -79,7 +79,7 @@ pub struct PageHead {
 }
 
 /// The ids of the deletions that several answers have applied.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Deletions {
     /// Those of any answer.
@@ -89,7 +89,7 @@ pub struct Deletions {
 }
 
 /// Batches of any segments. Their text is such as `SEGMENT:0-5:7-9,SEGMENT:0-1`, with each segment in hexadecimal digits.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(into = "String", try_from = "String")]
 pub struct Batches(pub BTreeMap<SegmentId, SeqSet>);
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// The request of [`ENROL_PATH`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Enrolment {
     /// The name that the host wants.
@@ -44,8 +44,9 @@ pub struct Report {
 }
 
 /// The answer of a member on all three routes. Has no `Debug`, because it can contain a credential.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
+#[schemars(rename = "ForwarderAnswer")]
 pub struct Answer {
     /// Identifies this start of the member. Never empty. Receipts are valid only within one run.
     pub run: String,
@@ -68,7 +69,7 @@ pub struct Answer {
 }
 
 /// The part of a mesh's state that a forwarder may know.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Terms {
     /// Changes whenever another field may have changed.
@@ -92,7 +93,7 @@ pub struct Terms {
 }
 
 /// How forwarders reach a member.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Contact {
     /// The address of its HTTP API.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::open_enum::open_enum;
 
 /// A member or a forwarder. `GET` on [`PATH`] answers with a list of these.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Host {
     /// The name. Members stamp that of a forwarder on its records as the label `host`.
@@ -65,7 +65,7 @@ open_enum! {
 }
 
 /// The forwarders in the status of a member, as far as the client may read their logs.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Forwarders {
     /// Their number in each state.
@@ -77,7 +77,7 @@ pub struct Forwarders {
 }
 
 /// The delivery in the status of a forwarder.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Forwarding {
     /// The name under which the mesh knows this host. Empty until it has enrolled.
@@ -101,7 +101,7 @@ pub struct Forwarding {
 }
 
 /// The permissions of an enrolment key and of the hosts that use it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct KeyTerms {
     /// The id, which is not secret.
@@ -145,7 +145,7 @@ pub fn overlap(one: &[String], other: &[String]) -> bool {
 pub const ALL_TENANTS: &str = "*";
 
 /// An enrolment key. `GET` on [`KEYS_PATH`] answers with a list of these, and `POST` with one.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct ListedKey {
     /// Its permissions.

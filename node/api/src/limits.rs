@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The answer of [`PATH`], for one tenant or for the defaults of all.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Limits {
     /// All limits with the values that apply.
@@ -15,7 +15,7 @@ pub struct Limits {
 }
 
 /// A limit with the value that applies.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct LimitValue {
     /// The name of the limit.
@@ -29,7 +29,7 @@ pub struct LimitValue {
 }
 
 /// A value that was set for one tenant.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Override {
     /// The tenant.

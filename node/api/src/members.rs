@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::status::NodeState;
 
 /// The answer of [`FORGET_PATH`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Forgotten {
     /// The id of the member that was given up.
@@ -14,7 +14,7 @@ pub struct Forgotten {
 }
 
 /// The answer of [`LEAVE_PATH`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Leaving {
     /// The state that the request has asked for.

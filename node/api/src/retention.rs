@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The answer of [`CLASSES_PATH`] and [`ASSIGNMENTS_PATH`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Retention {
     /// All classes.
@@ -15,7 +15,7 @@ pub struct Retention {
 }
 
 /// A retention class.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct RetentionClass {
     /// The name.
@@ -39,7 +39,7 @@ pub struct RetentionClass {
 }
 
 /// Records that a node keeps although they exceed a budget.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Excess {
     /// The size above the budget.
@@ -49,7 +49,7 @@ pub struct Excess {
 }
 
 /// A change of a class that waits, because it deletes more.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Pending {
     /// The new retention.
@@ -65,7 +65,7 @@ pub struct Pending {
 }
 
 /// The class of the new records of a tenant, or of some of its streams.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Assignment {
     /// The tenant.

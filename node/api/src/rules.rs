@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// A rule of the mesh. `GET` on [`PATH`] answers with a list of these.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct ListedRule {
     /// The name of the rule.
@@ -18,7 +18,7 @@ pub struct ListedRule {
 }
 
 /// The recent records of a tenant on one node: those since the rules that drop last changed, for up to about an hour.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Drops {
     /// The tenant.

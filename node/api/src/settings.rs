@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub type Settings = BTreeMap<String, Setting>;
 
 /// One mesh-wide setting.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Setting {
     /// The value, as in the configuration file.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The fields that each line has next to its `data`. They cover all slices so far.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct SliceState {
     /// The share of the work that is done, from 0 to 1.

@@ -8,7 +8,7 @@ use super::open_enum::open_enum;
 use super::settings::Settings;
 
 /// The answer of [`PATH`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Status {
     /// The id of the node.
@@ -48,6 +48,7 @@ pub struct Status {
     /// The rules and receivers of the client's tenants.
     pub alerts: super::alerts::receivers::Delivery,
     /// The logs that the node collects on its host. `None` if it collects none.
+    #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>")]
     pub collect: Option<logmesh_collect::Status>,
     /// The received records whose times may be wrong, since the start of the node.
     pub doubtful_times: Vec<DoubtfulTimes>,
@@ -94,7 +95,7 @@ open_enum! {
 }
 
 /// How the node that answers takes part in placement.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Balance {
     /// Whether the node keeps only its share of the records that it accepts.
@@ -106,7 +107,7 @@ pub struct Balance {
 }
 
 /// The disk of the node that answers.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Disk {
     /// The free space.
@@ -134,7 +135,7 @@ open_enum! {
 }
 
 /// A background job of the node that answers.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Job {
     /// The name, which is unique on the node.
@@ -160,7 +161,7 @@ open_enum! {
 }
 
 /// A failure of a background job.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct JobFailure {
     /// The cause. The message of a panic is only in the node's log.
@@ -170,7 +171,7 @@ pub struct JobFailure {
 }
 
 /// The records of one protocol whose times may be wrong for the same cause.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct DoubtfulTimes {
     /// The protocol, as metrics name it.
@@ -186,7 +187,7 @@ pub struct DoubtfulTimes {
 }
 
 /// The clock and the retention of a node.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Expiry {
     /// Whether the clock may be wrong.
@@ -200,7 +201,7 @@ pub struct Expiry {
 }
 
 /// A pending reduction of the retention.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct ShorterRetention {
     /// The new retention.
@@ -214,7 +215,7 @@ pub struct ShorterRetention {
 }
 
 /// A member as the answering node sees it. `/logmesh/v1/members` answers with a list of these.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Member {
     /// The id.
@@ -271,7 +272,7 @@ open_enum! {
 }
 
 /// The disk and the ingest rate of a node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Usage {
     /// The size of the file system with the data directory.
@@ -287,7 +288,7 @@ pub struct Usage {
 }
 
 /// A peer that a node refuses.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct RefusedPeer {
     /// The id of the peer.
@@ -297,7 +298,7 @@ pub struct RefusedPeer {
 }
 
 /// Sums over segments.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct SegmentTotals {
     /// Number of segments.
@@ -313,7 +314,7 @@ pub struct SegmentTotals {
 }
 
 /// The counters of a store since the start of the node.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Store {
     /// Number of stored batches.
@@ -335,7 +336,7 @@ pub struct Store {
 }
 
 /// The results of repair.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Repair {
     /// Number of repair rounds.
@@ -355,7 +356,7 @@ pub struct Repair {
 }
 
 /// A segment that a node holds or knows of. `/logmesh/v1/segments` answers with a list of these.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Segment {
     /// The id.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The rights of a client. `GET` on [`PATH`] answers with a list of these.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Grant {
     /// The id of the token, if it is one that can be revoked.
@@ -21,7 +21,7 @@ pub struct Grant {
 }
 
 /// The answer of `POST` on [`PATH`]. Has no `Debug`, so that it cannot be logged.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, schemars::JsonSchema)]
 pub struct NewToken {
     /// The whole token, including its secret.
     pub token: String,
@@ -31,7 +31,7 @@ pub struct NewToken {
 }
 
 /// The answer of [`WHOAMI_PATH`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Identity {
     /// Whether the node requires tokens. Has no default, because a wrong guess could open a mesh.
     pub authenticated: bool,

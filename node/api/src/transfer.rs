@@ -117,7 +117,7 @@ pub struct Keeping {
 }
 
 /// How the archive of a mesh relates to a backup. This body is JSON.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct ArchiveOffer {
     /// The node's `archive.location`.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// A saved search or chart. `GET` on [`LIST_PATH`] answers with a list of these.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct View {
     /// The id, which follows from the tenant, the selector and the name.

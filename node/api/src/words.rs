@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The answer of [`WORDS_PATH`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Translation {
     /// The query in LogQL.
@@ -17,7 +17,7 @@ pub struct Translation {
 }
 
 /// The answer of [`WHY_PATH`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Why {
     /// The reason why the search finds nothing. Empty if it finds lines.
@@ -27,7 +27,7 @@ pub struct Why {
 }
 
 /// A search that finds lines.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Hint {
     /// The part of the typed search that differs.

@@ -22,7 +22,7 @@ pub struct Design {
 }
 
 /// A goal or a guardrail.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Outcome {
     /// The query for its lines.
@@ -42,8 +42,9 @@ pub struct Outcome {
 }
 
 /// The number that a unit contributes to an outcome.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "ExperimentMeasure")]
 pub enum Measure {
     /// 1 if it has a line, or else 0.
     #[default]
@@ -55,7 +56,7 @@ pub enum Measure {
 }
 
 /// The direction in which an outcome improves.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Better {
     /// Upwards, like revenue.
@@ -66,7 +67,7 @@ pub enum Better {
 }
 
 /// An acceptable loss.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Tolerance {
     /// A fraction of the control's value.
@@ -76,7 +77,7 @@ pub enum Tolerance {
 }
 
 /// What it means if the units have no lines of an outcome.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum IfEmpty {
     /// The query may be wrong, so no variant passes.

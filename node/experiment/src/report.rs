@@ -42,8 +42,9 @@ pub struct Arm {
 }
 
 /// The result of an experiment.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
+#[schemars(rename = "ExperimentReport")]
 pub struct Report {
     /// Fails if a variant fails, and passes if all pass.
     pub verdict: Verdict,
@@ -74,8 +75,9 @@ pub struct Report {
 }
 
 /// Whether a variant may replace the control.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "ExperimentVerdict")]
 pub enum Verdict {
     /// The goal is better or within its tolerance, no guardrail is worse, and those with a tolerance are within it.
     Pass,
@@ -88,7 +90,7 @@ pub enum Verdict {
 }
 
 /// A comparison of the numbers of units with the intended split.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct SplitCheck {
     /// The result of the chi-squared test.
     pub p_value: f64,
@@ -97,7 +99,7 @@ pub struct SplitCheck {
 }
 
 /// The result of a variant.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Variant {
     /// Its name.
@@ -113,7 +115,7 @@ pub struct Variant {
 }
 
 /// The result of a variant for one outcome.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Estimate {
     /// The number of units that contribute.
@@ -127,7 +129,7 @@ pub struct Estimate {
 }
 
 /// A comparison with the control.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Difference {
     /// The value of the variant minus that of the control.
@@ -145,8 +147,9 @@ pub struct Difference {
 }
 
 /// The conclusion about one outcome of a variant.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "ExperimentFinding")]
 pub enum Finding {
     /// It is better than that of the control.
     Better,
@@ -161,8 +164,9 @@ pub enum Finding {
 }
 
 /// The units whose first exposure has the same value in a field.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
+#[schemars(rename = "ExperimentGroup")]
 pub struct Group {
     /// The value, which is empty for exposures without the field.
     pub name: String,
@@ -171,7 +175,7 @@ pub struct Group {
 }
 
 /// A problem of the data.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Note {
     /// The kind, for programs.

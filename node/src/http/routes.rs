@@ -1,11 +1,12 @@
 //! The table of routes. Every route belongs to a group, and the group's [`Rule`] says which clients may use it.
 //! The audit trail has every read, unless its group is [`unaudited`].
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::extract::{DefaultBodyLimit, State};
 use axum::handler::Handler;
 use axum::middleware::{from_fn, from_fn_with_state};
+use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Json, Router};
 use logmesh_api::forwarding::{BATCHES_PATH, ENROL_PATH, REPORT_PATH};
@@ -16,8 +17,8 @@ use serde_json::{Value, json};
 use super::access::{self, Access};
 use super::push::{elasticsearch, grpc, refusals};
 use super::{
-    admin, audit, auth, baselines, changes, delete, forwarders, hosts, latency, limits, login, mcp, page, push, read,
-    receivers, retention, ruler, rules, settings, silences, tail, tokens, transfer, views,
+    admin, audit, auth, baselines, changes, delete, forwarders, hosts, latency, limits, login, mcp, openapi, page,
+    push, read, receivers, retention, ruler, rules, settings, silences, tail, tokens, transfer, views,
 };
 use crate::app::{App, SharedApp};
 use crate::auth::{Right, Rule};
@@ -107,7 +108,11 @@ fn forwarding() -> Routes {
 }
 
 fn about() -> Routes {
-    vec![("/logmesh/v1/whoami", get(tokens::whoami)), ("/loki/api/v1/status/buildinfo", get(read::build_info))]
+    vec![
+        ("/logmesh/v1/whoami", get(tokens::whoami)),
+        ("/logmesh/v1/openapi.json", get(describe)),
+        ("/loki/api/v1/status/buildinfo", get(read::build_info)),
+    ]
 }
 
 fn pushes() -> Routes {
@@ -224,6 +229,13 @@ fn get_or_form<T: 'static>(handler: impl Handler<T, SharedApp>) -> MethodRouter<
 /// `GET /logmesh/v1/routes`
 async fn list(State(app): State<SharedApp>) -> Json<Value> {
     Json(table(&app).map(|(rule, (path, _))| json!({ "path": path, "right": rule.name() })).collect())
+}
+
+/// `GET /logmesh/v1/openapi.json`
+async fn describe(State(app): State<SharedApp>) -> impl IntoResponse {
+    static DESCRIPTION: OnceLock<String> = OnceLock::new();
+    let write = || openapi::describe(&Vec::from_iter(table(&app).map(|(rule, (path, _))| (path, rule)))).to_string();
+    ([("content-type", "application/json")], DESCRIPTION.get_or_init(write).as_str())
 }
 
 /// The routes that change who belongs to a mesh, or that restore the records of other hosts.

@@ -27,7 +27,7 @@ pub struct DriftOptions {
 }
 
 /// The result of a comparison for drift. Its JSON is part of the HTTP API.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Drift {
     /// The comparison of all lines. Its verdict includes the groups.
     #[serde(flatten)]
@@ -49,7 +49,8 @@ pub struct Drift {
 }
 
 /// The comparison of the lines that have one value of a field.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
+#[schemars(rename = "DriftGroup")]
 pub struct Group {
     /// The value.
     pub value: String,
@@ -66,7 +67,7 @@ pub struct Group {
 }
 
 /// The verdict for a canary.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Check {
     /// Nothing differs, and there are enough lines to tell.

@@ -10,7 +10,7 @@ use super::columns::is_clock;
 use super::profile::{Profile, Shape};
 
 /// A field of a baseline. Its JSON is part of the HTTP API.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Outline {
     /// The name of the field.
     pub field: String,
@@ -22,7 +22,7 @@ pub struct Outline {
 }
 
 /// How the values of a field are compared.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Reading {
     /// By their distribution.

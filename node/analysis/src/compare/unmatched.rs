@@ -11,7 +11,7 @@ use super::columns::Table;
 use super::{FieldSource, LINES_MIN, Samples};
 
 /// A name that selects nothing. Its JSON is part of the HTTP API.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Unmatched {
     /// The parameter that has the name.
     pub parameter: Parameter,
@@ -24,7 +24,7 @@ pub struct Unmatched {
 }
 
 /// A parameter of a comparison that has names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Parameter {
     /// The fields to compare.

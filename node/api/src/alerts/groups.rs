@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 /// A group as it was written. Unset fields are left out, because Grafana refuses fields that it does not know.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct GroupSpec {
     /// The name, which is unique in a namespace.
@@ -27,7 +27,7 @@ pub struct GroupSpec {
 }
 
 /// A rule as it was written. It has either `alert` or `record`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct RuleSpec {
     /// The name of the alert.

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 /// The answer of [`PREVIEW_PATH`]. Times are in RFC 3339.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
+#[schemars(rename = "GroupPreview")]
 pub struct Preview {
     /// The start of the time range.
     pub start: String,
@@ -23,7 +24,7 @@ pub struct Preview {
 }
 
 /// When one rule would have fired.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct RulePreview {
     /// The name of the alert.
@@ -39,7 +40,7 @@ pub struct RulePreview {
 }
 
 /// The time in which one alert fired.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Period {
     /// The labels of the alert, without its name.
@@ -57,7 +58,7 @@ pub struct Period {
 }
 
 /// Whether records may be missing.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Completeness {
     /// Whether all records were read.

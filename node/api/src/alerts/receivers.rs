@@ -21,7 +21,7 @@ open_enum! {
 }
 
 /// The body of a `POST` to [`PATH`]. Unknown fields are refused, because a misspelt `tenants` would send too much.
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NewReceiver {
     /// The name.
@@ -45,7 +45,7 @@ pub struct NewReceiver {
 }
 
 /// A receiver without its secrets. `GET` on [`PATH`] answers with a list of these.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct ListedReceiver {
     /// The name.
@@ -65,7 +65,7 @@ pub struct ListedReceiver {
 }
 
 /// The failure of a node to reach a receiver.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Failure {
     /// The name of the node that sends.
@@ -77,7 +77,7 @@ pub struct Failure {
 }
 
 /// The receivers of the client's tenants: the answer of [`DELIVERY_PATH`], and a part of the status.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Delivery {
     /// The receivers, by name.
@@ -93,7 +93,7 @@ pub struct Delivery {
 }
 
 /// The facts about a receiver that all readers of its tenants may know.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct ReceiverState {
     /// The name.
@@ -107,7 +107,7 @@ pub struct ReceiverState {
 }
 
 /// The result of a trial. [`TRIAL_PATH`] answers with a list of these.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Trial {
     /// The name of the receiver.

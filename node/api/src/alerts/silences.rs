@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The body of a `POST` to [`PATH`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NewSilence {
     /// Label matchers, or the name of a rule.
@@ -15,7 +15,7 @@ pub struct NewSilence {
 }
 
 /// A silence. `GET` on [`PATH`] answers with a list of these.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Silence {
     /// Identifies the silence. Equal matchers of a tenant give the same id.

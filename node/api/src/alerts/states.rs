@@ -99,7 +99,7 @@ pub struct AlertStatus {
 }
 
 /// A change of an alert.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Event {
     /// The time of the evaluation.

@@ -1,0 +1,184 @@
+//! The operations that read logs, or describe the mesh.
+
+use std::num::NonZeroU32;
+
+use logmesh_api::alerts::groups::GroupSpec;
+use logmesh_api::alerts::preview;
+use logmesh_api::export::{EXPORT_PATH, Export, HOURS_PATH, Hours, ROWS_PATH};
+use logmesh_api::slices::SEARCH_PATH;
+use logmesh_api::status::{self, Member, Segment, Status};
+use logmesh_api::tokens::{Identity, WHOAMI_PATH};
+use logmesh_api::words::{Translation, WHY_PATH, WORDS_PATH, Why};
+use serde_json::{Map, Value};
+
+use super::operation::{
+    BINARY, Operation, Parameter, QUERY, RANGE, flag, json, json_lines, operation, query, text, typed,
+};
+use super::shapes::{
+    AlertHistory, Bare, Comparison, Completions, LevelCounts, LineAmongOthers, Lines, Percentiles, QueryResult, Route,
+    Slice, Validity, ValueCounts, Wrapped,
+};
+
+/// Returns all these operations.
+pub(super) fn all() -> Vec<Operation> {
+    [searches(), counts(), editing(), comparisons(), exports(), descriptions()].concat()
+}
+
+fn searches() -> Vec<Operation> {
+    vec![
+        over_range(SEARCH_PATH, "search", "Sends the lines of a query while it runs.")
+            .with(&[LOG, LIMIT, INTERIM, STEP, text("direction", "`backward` (default) or `forward`.").like("forward")])
+            .with(&[flag("instant", "Evaluates a metric query once. Needs `interim`."), text("time", "Its time.")])
+            .gives(json_lines::<Slice<QueryResult>>()),
+        query("/logmesh/v1/addresses", "list_addresses", "Returns the lines of one nanosecond, with their addresses.")
+            .with(&[LOG, text("time", "The nanosecond.").required("1700000000000000000"), STRICT])
+            .gives(json::<Bare<Lines>>()),
+        query("/logmesh/v1/line/{address}", "find_line", "Returns a line, and those around it.")
+            .with(&[text("address", "The address of the line.").required("1700000000000000000-0123abcd"), STRICT])
+            .with(&[
+                typed::<u32>("around", "Lines on each side."),
+                typed::<u32>("circle", "The index of their selector."),
+            ])
+            .gives(json::<Bare<LineAmongOthers>>()),
+        operation("get", "/logmesh/v1/alerts/history", "list_alert_changes", "Returns the changes of alerts.")
+            .with(&RANGE)
+            .with(&[LIMIT, text("rule", "The name of a rule."), flag("mesh", "Adds those of the mesh, for admins.")])
+            .gives(json::<AlertHistory>()),
+        operation("post", preview::PREVIEW_PATH, "test_rules", "Says when the rules of a group would have fired.")
+            .with(&RANGE)
+            .takes(json::<GroupSpec>())
+            .gives(json::<Bare<preview::Preview>>()),
+        operation("post", "/logmesh/v1/mcp", "mcp", "Serves the tools for AI assistants. Use a client for MCP.")
+            .takes(json::<Map<String, Value>>())
+            .gives(json::<Map<String, Value>>()),
+    ]
+}
+
+fn counts() -> Vec<Operation> {
+    let field = text("field", "A label, metadata, or a field that the query extracts.").required("service_name");
+    vec![
+        over_range("/logmesh/v1/counts/levels", "count_levels", "Counts lines by level and step.")
+            .with(&[LOG, STEP, INTERIM])
+            .gives(json_lines::<Slice<LevelCounts>>()),
+        over_range("/logmesh/v1/counts/values", "count_values", "Counts lines by the values of a field.")
+            .with(&[LOG, field, LIMIT, INTERIM])
+            .gives(json_lines::<Slice<ValueCounts>>()),
+        over_range("/logmesh/v1/counts/percentiles", "count_percentiles", "Returns the percentiles of a field.")
+            .with(&[LOG, field, text("unit", "`number` (default), `duration` or `bytes`.").like("duration"), INTERIM])
+            .gives(json_lines::<Slice<Percentiles>>()),
+    ]
+}
+
+fn editing() -> Vec<Operation> {
+    let words = text("words", "A search with words, within `query` if there is one.").like("timeout level:error");
+    let typing = text("query", "A query, as far as it was typed.").like("{service_name=");
+    vec![
+        over_range(WORDS_PATH, "translate_words", "Translates words to LogQL.")
+            .with(&[words, QUERY, flag("force", "Reads the text as words, even if it looks like LogQL.")])
+            .gives(json::<Translation>()),
+        over_range(WHY_PATH, "explain_empty_search", "Says why words find nothing.")
+            .with(&[words, QUERY])
+            .gives(json::<Bare<Why>>()),
+        over_range("/logmesh/v1/grafana", "translate_for_grafana", "Returns a query without the additions to LogQL.")
+            .with(&[LOG])
+            .gives(json::<Translation>()),
+        query("/logmesh/v1/check", "check_query", "Finds the mistake in a query.")
+            .with(&[typing])
+            .gives(json::<Validity>()),
+        over_range("/logmesh/v1/complete", "complete_query", "Suggests how to continue a query.")
+            .with(&[typing, LIMIT, typed::<u32>("position", "The cursor, in code points. The default is the end.")])
+            .gives(json::<Bare<Completions>>()),
+    ]
+}
+
+fn comparisons() -> Vec<Operation> {
+    let each = typed::<Vec<String>>;
+    vec![
+        over_range("/logmesh/v1/compare", "compare", "Finds the fields in which lines differ from a baseline.")
+            .with(&[
+                LOG,
+                text("baseline_query", "The log query of the baseline.").like("{service_name=\"shop\"}"),
+                text("baseline_start", "The start of the baseline."),
+                text("baseline_end", "The end of the baseline."),
+                text("by", "A field that divides the lines into both sets."),
+                text("of", "Its value in the selection, or in the baseline and the selection with a comma between."),
+                text("ignore", "Fields to leave out, with commas between them."),
+                typed::<f64>("threshold", "The score that a finding must exceed. The default is 0.1."),
+                text("saved", "The name of a saved baseline."),
+                text("each", "A field for each of whose values the sets are compared."),
+                text("fields", "The only fields to compare, with commas between them."),
+                flag("check", "Judges a canary."),
+            ])
+            .gives(json::<Wrapped<Comparison>>()),
+        over_range(
+            "/logmesh/v1/experiment",
+            "judge_experiment",
+            "Compares the outcomes of the variants of an experiment.",
+        )
+        .with(&[
+            text("key", "A feature flag of OpenTelemetry. Without it, the next three are required.").like("ranker"),
+            text("exposure", "The lines that show which variant a unit has seen, in words or LogQL."),
+            text("unit", "The field with the id of a unit."),
+            text("variant", "The field with the variant."),
+            text("control", "The variant with which the others are compared."),
+            text("split", "The planned shares of the variants."),
+            text("by", "A field whose values are groups."),
+            each("outcome", "The lines of an outcome. The nth value of each further list belongs to the nth one."),
+            each("value", "The field with its number."),
+            each("per_unit", "`sum` or `mean`."),
+            each("better", "`higher` or `lower`."),
+            each("tolerance", "How much worse a variant may be."),
+            each("outcome_unit", "Its field with the id of a unit."),
+            each("if_empty", "`wait` or `pass`, if the outcome has no lines."),
+        ])
+        .gives(json::<Wrapped<logmesh_experiment::Report>>()),
+    ]
+}
+
+fn exports() -> Vec<Operation> {
+    let tenant = text("tenant", "One tenant of the request.").required("default");
+    vec![
+        over_range(EXPORT_PATH, "begin_export", "Checks an export, and returns its tenants and range.")
+            .with(&[LOG])
+            .gives(json::<Export>()),
+        over_range(HOURS_PATH, "list_export_hours", "Lists the next hours of an export that have batches.")
+            .with(&[LOG, tenant])
+            .gives(json::<Hours>()),
+        over_range(ROWS_PATH, "read_export_rows", "Returns a page of one hour, for `logmesh export`.")
+            .with(&[
+                LOG,
+                tenant,
+                text("batches", "The batches of a portion, or those that the previous page has left.").required(""),
+                text("seed", "Up to 16 hexadecimal digits for the hashes of entries.").required("1"),
+                text("marks", "The value in the previous page."),
+                typed::<Vec<String>>("field", "A column, such as `status:int`."),
+                flag("stripes", "Says that the client takes rows in stripes."),
+                typed::<u32>("sample", "Returns all fields, of one row in this many."),
+            ])
+            .gives(BINARY),
+    ]
+}
+
+fn descriptions() -> Vec<Operation> {
+    let get = |path, id, summary| operation("get", path, id, summary);
+    vec![
+        get(status::PATH, "show_status", "Returns the state of the node and its mesh.").gives(json::<Status>()),
+        get("/logmesh/v1/members", "list_members", "Lists the members.").gives(json::<Vec<Member>>()),
+        get("/logmesh/v1/segments", "list_segments", "Lists the data of this node.").gives(json::<Vec<Segment>>()),
+        get(WHOAMI_PATH, "whoami", "Returns the rights of the client.").gives(json::<Identity>()),
+        get("/logmesh/v1/routes", "list_routes", "Lists all routes with their rights.").gives(json::<Vec<Route>>()),
+        get("/logmesh/v1/openapi.json", "describe_api", "Returns this description.")
+            .gives(json::<Map<String, Value>>()),
+    ]
+}
+
+fn over_range(path: &str, id: &str, summary: &str) -> Operation {
+    query(path, id, summary).with(&RANGE).with(&[STRICT])
+}
+
+const LOG: Parameter = QUERY.required(QUERY.example);
+const STRICT: Parameter =
+    text("strict", "`true` refuses an incomplete answer with a 503. `forwarders` also needs their records.");
+const LIMIT: Parameter = typed::<NonZeroU32>("limit", "Maximum results.");
+const STEP: Parameter = text("step", "The length of a step.").like("1m");
+const INTERIM: Parameter = flag("interim", "Sends further lines while the query waits for a node.");
