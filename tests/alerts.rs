@@ -1,13 +1,17 @@
 //! Alerting and recording rules, from the rule file to the receiver.
 
 mod bounds;
+mod causes;
 mod conditions;
 mod delivery;
+mod editing;
+mod email;
 mod examples;
 mod gaps;
 mod kills;
 mod kubernetes;
 mod load;
+mod pagerduty;
 mod promtool;
 mod receivers;
 mod routes;

@@ -10,6 +10,11 @@ pub(crate) fn python() -> PathBuf {
     pip("clients-python", PYTHON)
 }
 
+/// Like [`python`], with an SMTP server.
+pub(crate) fn smtp() -> PathBuf {
+    pip("clients-smtp", &["aiosmtpd==1.4.6"])
+}
+
 /// Returns a Python interpreter with exactly these packages, in an installation of this name.
 pub(crate) fn pip(name: &str, packages: &[&str]) -> PathBuf {
     let directory = install(name, packages, |directory| {

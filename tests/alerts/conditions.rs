@@ -33,7 +33,8 @@ fn a_test_shows_when_a_rule_would_have_fired() {
     fs::write(&file, json!({ "groups": [{ "name": "shop", "rules": [rule] }] }).to_string()).unwrap();
     let shown = succeed(&mesh.nodes[0], &format!("alerts test {}", file.display()));
     assert!(shown.contains("Errors would have fired 2 times") && shown.contains("host=\"a\""), "{shown}");
-    assert!(!succeed(&mesh.nodes[0], "alerts add Quick {app=\"shop\"} --above 4 --by host").contains("warning"));
+    let saved = succeed(&mesh.nodes[0], "alerts add Quick {app=\"shop\"} --above 4 --by host");
+    assert!(saved.matches("warning").count() == 1 && saved.contains("warning: no receiver"), "{saved}");
     for (flags, words) in [
         ("--silent hots --test", r#"no line of the last day matches {app="shop"} | hots!="""#),
         ("--above 1 --window 10s --print", "interval: '10s'"),

@@ -89,7 +89,7 @@ fn equal_rules_of_two_tenants_stay_apart_in_alertmanager_and_prometheus() {
     assert!(!run(node, "status").1.contains("fails"));
 }
 
-fn save(client: &Client, tenant: &str, rules: Value) {
+pub(super) fn save(client: &Client, tenant: &str, rules: Value) {
     let group = json!({ "name": "group", "interval": "1s", "query_offset": "0s", "rules": rules }).to_string();
     let reply = client.post("/loki/api/v1/rules/test", &[("x-scope-orgid", tenant)], group.as_bytes()).unwrap();
     assert_eq!(reply.status, 202, "{}", reply.text());

@@ -54,6 +54,11 @@ impl StoredGroup {
             .to_owned()
     }
 
+    /// Returns a hash that changes with everything in the group.
+    pub fn version(&self) -> String {
+        blake3::hash(json!(self).to_string().as_bytes()).to_hex()[..ID_DIGITS].to_owned()
+    }
+
     /// Returns whether a reader may see the group. Rules and alerts can quote lines, so a token with a selector sees
     /// only the groups that were saved with the same selector.
     pub fn is_visible(&self, tenants: &[String], selector: Option<&str>) -> bool {

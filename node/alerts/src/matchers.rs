@@ -41,7 +41,12 @@ impl Matchers {
 
     /// Returns whether all matchers hold. A missing label counts as empty.
     pub(crate) fn matches(&self, labels: &Pairs) -> bool {
-        self.0.decide(|name| Some(labels.get(name).map_or("", String::as_str))) == Some(true)
+        self.decide(|name| Some(labels.get(name).map_or("", String::as_str))) == Some(true)
+    }
+
+    /// Returns whether all matchers hold, or `None` if that depends on a label whose value is not known.
+    pub(crate) fn decide<'a>(&self, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<bool> {
+        self.0.decide(value_of)
     }
 }
 

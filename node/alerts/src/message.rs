@@ -2,18 +2,22 @@
 //! format lets them become markup, a mention or a header.
 
 mod alertmanager;
+mod email;
 mod ntfy;
 pub(crate) mod outgoing;
+mod pagerduty;
 mod slack;
 #[cfg(test)]
 mod tests;
 pub(crate) mod text;
+pub(crate) mod trace;
 
 use std::sync::Arc;
 
 use logmesh_protocol::time::Timestamp;
 use serde_json::Value;
 
+pub(crate) use self::pagerduty::incident_of;
 use super::alert::{Alert, Notice};
 use super::receivers::client::Request;
 use super::receivers::{Format, Receiver};
@@ -24,6 +28,8 @@ pub(crate) struct Message {
     pub(crate) notice: Arc<Notice>,
     /// The positions of the alerts in the notice. News come first, because a format may show only a few.
     pub(crate) shown: Vec<usize>,
+    /// The incidents to close, for a receiver that has some. See [`incident_of`].
+    pub(crate) ended: Vec<u32>,
 }
 
 impl Message {
@@ -34,6 +40,8 @@ impl Message {
             Format::Webhook => vec![alertmanager::for_webhook(self, &receiver.name, external_url)],
             Format::Slack => vec![slack::request(self)],
             Format::Ntfy => vec![ntfy::request(self)],
+            Format::Email => vec![email::request(self)],
+            Format::PagerDuty => pagerduty::requests(self, &receiver.routing_key, external_url),
             Format::RemoteWrite => Vec::new(),
         }
     }

@@ -2,6 +2,7 @@
 
 mod alerts;
 mod health;
+mod incidents;
 mod outbox;
 mod report;
 mod samples;

@@ -3,13 +3,19 @@
 mod address;
 pub(crate) mod client;
 mod secrets;
+mod smtp;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
 use logmesh_api::alerts::receivers::{Kind, ListedReceiver, NewReceiver};
+use logmesh_protocol::id::NodeId;
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::announce::Seen;
 use logmesh_runtime::config::{check_tenant, parse_duration, show_duration};
+use logmesh_runtime::facts::lacks_pagers;
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
 use logmesh_runtime::recorder::RESERVED_TENANTS;
 use serde::{Deserialize, Serialize};
@@ -18,6 +24,7 @@ use thiserror::Error;
 use self::address::Address;
 use self::client::{Client, Outcome, Request};
 use self::secrets::Secrets;
+use self::smtp::{MAIL_TIME_MAX, Mailer};
 use super::alert::Pairs;
 use super::matchers::Matchers;
 
@@ -30,11 +37,19 @@ pub struct Receiver {
     /// The time from which the receiver gets alerts. With the name, it identifies the record of its deliveries.
     pub(crate) added: Timestamp,
     pub(crate) tenants: Vec<String>,
+    /// Empty unless the receiver is PagerDuty.
+    pub(crate) routing_key: String,
     kind: Kind,
     matchers: Option<Matchers>,
     origin: String,
-    client: Client,
+    to: Vec<String>,
+    transport: Transport,
     secrets: Secrets,
+}
+
+enum Transport {
+    Http(Box<Client>),
+    Smtp(Box<Mailer>),
 }
 
 /// The kinds that this release can send to.
@@ -45,6 +60,8 @@ pub(crate) enum Format {
     Slack,
     Ntfy,
     RemoteWrite,
+    Email,
+    PagerDuty,
 }
 
 /// The value of a row.
@@ -57,16 +74,28 @@ struct Stored {
 impl Receiver {
     /// Checks a definition. The error names the field.
     pub fn new(definition: &NewReceiver, added: Timestamp) -> Result<Self, String> {
-        let NewReceiver { name, kind, url, exact_url, headers, ca, tenants, matchers, repeat } = definition;
+        let NewReceiver { name, kind, url, exact_url, headers, ca, tenants, matchers, repeat, to, .. } = definition;
         check_name(name)?;
         let format = Format::of(kind)?;
         for tenant in tenants.iter().filter(|tenant| !RESERVED_TENANTS.contains(&tenant.as_str())) {
             check_tenant(tenant).map_err(|why| format!("tenants: {why}"))?;
         }
-        let address = Address::parse(url, (!exact_url).then_some(format)).map_err(|why| format!("url: {why}"))?;
-        let client = Client::new(&address, headers, ca.as_deref())?;
+        check_own_fields(format, definition)?;
+        let url = if format == Format::PagerDuty && url.is_empty() { PAGERDUTY_URL } else { url };
+        let address = Address::parse(url, format, *exact_url).map_err(|why| format!("url: {why}"))?;
+        let routing_key = read_routing_key(format, definition, &address)?;
+        let (transport, sent) = if format == Format::Email {
+            let mailer = Mailer::new(&address, definition)?;
+            let login = mailer.encoded_login();
+            (Transport::Smtp(Box::new(mailer)), login)
+        } else {
+            let mut client = Client::new(&address, headers, ca.as_deref())?;
+            client.busy_pause = if format == Format::PagerDuty { PAGERDUTY_BUSY_PAUSE } else { Duration::ZERO };
+            let values = Vec::from_iter(client.header_values().map(str::to_owned));
+            (Transport::Http(Box::new(client)), values)
+        };
         let matchers = matchers.as_deref().map(Matchers::parse).transpose();
-        let values = client.header_values().chain([address.private.as_str()]);
+        let values = sent.iter().chain([&address.private, &routing_key]).map(String::as_str);
         Ok(Self {
             name: name.clone(),
             format,
@@ -77,7 +106,9 @@ impl Receiver {
             matchers: matchers.map_err(|why| format!("matchers: {why}"))?,
             secrets: Secrets::of(values.chain(format.hides_origin().then_some(address.origin.as_str()))),
             origin: address.origin,
-            client,
+            to: to.clone(),
+            routing_key,
+            transport,
         })
     }
 
@@ -102,9 +133,23 @@ impl Receiver {
         self.matchers.as_ref().is_none_or(|matchers| matchers.matches(labels))
     }
 
+    /// Like [`Receiver::takes_labels`], but returns `None` if that depends on a label whose value is not known.
+    pub(crate) fn decide<'a>(&self, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<bool> {
+        self.matchers.as_ref().map_or(Some(true), |matchers| matchers.decide(value_of))
+    }
+
+    /// Returns the time after which a delivery has failed, unless its client ends it in time. That of SMTP limits only
+    /// each read.
+    pub(crate) fn time_max(&self) -> Option<Duration> {
+        (self.format == Format::Email).then_some(MAIL_TIME_MAX)
+    }
+
     /// Sends a request, and blocks until the answer or the timeout. The outcome contains no secret.
     pub(crate) fn post(&self, request: &Request) -> Outcome {
-        let mut outcome = self.client.post(request);
+        let mut outcome = match &self.transport {
+            Transport::Http(client) => client.post(request),
+            Transport::Smtp(mailer) => mailer.post(request),
+        };
         outcome.answer = self.secrets.hide(&outcome.answer);
         outcome
     }
@@ -115,6 +160,7 @@ impl Receiver {
             name: self.name.clone(),
             kind: self.kind.clone(),
             origin: (!self.format.hides_origin()).then(|| self.origin.clone()),
+            to: self.to.clone(),
             tenants: self.tenants.clone(),
             matchers: self.matchers.as_ref().map(Matchers::to_string),
             repeat: self.format.is_direct().then(|| show_duration(self.repeat)),
@@ -131,13 +177,15 @@ impl Format {
             Kind::Slack => Ok(Self::Slack),
             Kind::Ntfy => Ok(Self::Ntfy),
             Kind::RemoteWrite => Ok(Self::RemoteWrite),
+            Kind::Email => Ok(Self::Email),
+            Kind::PagerDuty => Ok(Self::PagerDuty),
             Kind::Other(_) => Err(format!("kind: it must be one of {}", Kind::WORDS.join(", "))),
         }
     }
 
     /// Returns whether Logmesh groups, repeats and silences the alerts itself.
     pub(crate) fn is_direct(self) -> bool {
-        matches!(self, Self::Webhook | Self::Slack | Self::Ntfy)
+        !matches!(self, Self::Alertmanager | Self::RemoteWrite)
     }
 
     fn hides_origin(self) -> bool {
@@ -170,6 +218,13 @@ pub fn put(
     Ok(Some(table.put(&key, text, None, now).map_err(PolicyError::from)?))
 }
 
+/// Returns the live members that cannot send to receivers of this kind, because their release does not know it.
+pub fn unable_nodes(seen: &Seen, kind: &Kind) -> Vec<NodeId> {
+    let is_new = matches!(kind, Kind::Email | Kind::PagerDuty);
+    let live = seen.view.peers.iter().filter(|(_, peer)| is_new && peer.live).map(|(node, _)| *node);
+    live.filter(|node| seen.facts.get(node).is_some_and(|facts| lacks_pagers(facts))).collect()
+}
+
 /// Refuses a name that is not a short word. The error does not quote it, because it may be an address by mistake.
 pub fn check_name(name: &str) -> Result<(), String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
@@ -184,6 +239,30 @@ pub(crate) fn short_hash(value: &impl Serialize) -> u32 {
     u32::from_le_bytes([first, second, third, fourth])
 }
 
+/// Refuses the fields of other kinds, which would have no effect.
+fn check_own_fields(format: Format, definition: &NewReceiver) -> Result<(), String> {
+    let is_email = format == Format::Email;
+    let misplaced = [
+        (!is_email && !definition.to.is_empty(), "to: only e-mail has it"),
+        (!is_email && definition.from.is_some(), "from: only e-mail has it"),
+        (is_email && !definition.headers.is_empty(), "headers: e-mail has none"),
+        (format != Format::PagerDuty && definition.routing_key.is_some(), "routing_key: only PagerDuty has it"),
+    ];
+    misplaced.into_iter().find(|(is_wrong, _)| *is_wrong).map_or(Ok(()), |(_, why)| Err(why.to_owned()))
+}
+
+fn read_routing_key(format: Format, definition: &NewReceiver, address: &Address) -> Result<String, String> {
+    let key = definition.routing_key.as_deref().unwrap_or_default().trim();
+    let is_valid = key.len() == ROUTING_KEY_BYTES && key.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    if format == Format::PagerDuty && !is_valid {
+        return Err(format!("routing_key: an integration key has {ROUTING_KEY_BYTES} letters and digits"));
+    }
+    if format == Format::PagerDuty && !address.is_secure() && !address.is_loopback() {
+        return Err("url: the key of PagerDuty needs an address with https://".to_owned());
+    }
+    Ok(key.to_owned())
+}
+
 fn read_repeat(format: Format, text: Option<&str>) -> Result<Duration, String> {
     match (format.is_direct(), text) {
         (true, None) => Ok(REPEAT_DEFAULT),
@@ -192,7 +271,7 @@ fn read_repeat(format: Format, text: Option<&str>) -> Result<Duration, String> {
             repeat => Ok(repeat),
         },
         (false, None) => Ok(RESEND_PAUSE),
-        (false, Some(_)) => Err("only webhooks, Slack and ntfy have it".to_owned()),
+        (false, Some(_)) => Err("Alertmanager and remote write do not have it".to_owned()),
     }
 }
 
@@ -221,6 +300,10 @@ pub(crate) const RESEND_PAUSE: Duration = Duration::from_secs(60);
 const RECEIVERS_MAX: usize = 50;
 /// Maximum size of a receiver as JSON.
 const RECEIVER_BYTES_MAX: usize = 32 << 10;
+const PAGERDUTY_URL: &str = "https://events.pagerduty.com";
+/// The pause after a 429 that PagerDuty's documentation suggests.
+const PAGERDUTY_BUSY_PAUSE: Duration = Duration::from_secs(30);
+const ROUTING_KEY_BYTES: usize = 32;
 const NAME_BYTES_MAX: usize = 64;
 /// The default of Alertmanager.
 const REPEAT_DEFAULT: Duration = Duration::from_secs(4 * 3600);

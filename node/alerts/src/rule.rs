@@ -3,6 +3,7 @@
 mod absence;
 mod compile;
 pub mod file;
+mod labels;
 
 use std::sync::Arc;
 use std::time::Duration;

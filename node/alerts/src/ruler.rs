@@ -5,6 +5,7 @@
 
 mod alerting;
 mod catalog;
+mod causes;
 mod evaluation;
 mod lines;
 mod memory;

@@ -1,8 +1,10 @@
 //! `logmesh alerts add`: writes a common kind of rule, and saves it as a group of its own.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
 use logmesh::api::alerts::groups::{GROUPS_PATH, GroupSpec, RuleSpec, to_yaml};
 use logmesh::config::{parse_duration, show_duration};
@@ -50,6 +52,12 @@ pub(super) struct Add {
     /// The time between two evaluations [default: 1m, or a shorter window]
     #[arg(long, value_name = "TIME")]
     interval: Option<String>,
+    /// The label severity, such as critical, error, warning or info
+    #[arg(long, value_name = "WORD", value_parser = NonEmptyStringValueParser::new())]
+    severity: Option<String>,
+    /// Give the alerts a label, by which receivers and silences can select them. Can be repeated
+    #[arg(long = "label", value_name = "NAME=VALUE")]
+    labels: Vec<String>,
     #[command(flatten)]
     options: Options,
     /// Replace a rule that this command has saved under the same name
@@ -99,6 +107,7 @@ impl Add {
         }
         self.warn_of_no_lines(&ruler, &query);
         if self.test {
+            ruler.tell_recipients(&group)?;
             return self.past.test(&ruler, &[group], false);
         }
         let mut headers = ruler.headers();
@@ -114,6 +123,7 @@ impl Add {
             stdout(),
             "saved {name} in the namespace {NAMESPACE}; `logmesh alerts test` shows when it would have fired"
         )?;
+        ruler.tell_recipients(&group)?;
         Ok(Exit::Done)
     }
 
@@ -177,6 +187,7 @@ impl Add {
             alert: Some(self.name.clone()),
             expr: self.expr(query)?,
             hold: self.hold.clone(),
+            labels: self.labels()?,
             annotations: annotations.collect(),
             ..RuleSpec::default()
         };
@@ -193,6 +204,20 @@ impl Add {
         read_rule_file(&serde_json::to_vec(&group).unwrap_or_default())
             .map_err(|errors| errors.0[0].message.clone())?;
         Ok(group)
+    }
+
+    /// Returns the labels as templates that print the given text.
+    fn labels(&self) -> Result<BTreeMap<String, String>, String> {
+        let severity = self.severity.iter().map(|word| format!("severity={word}"));
+        let mut labels = BTreeMap::new();
+        for text in severity.chain(self.labels.iter().cloned()) {
+            let pair = text.split_once('=').filter(|(_, value)| !value.is_empty());
+            let (name, value) = pair.ok_or_else(|| format!("--label {text}: write it like team=shop"))?;
+            if name == "alertname" || labels.insert(name.to_owned(), value.replace("{{", r#"{{"{{"}}"#)).is_some() {
+                return Err(format!("--label {text}: the alert already has the label {name}"));
+            }
+        }
+        Ok(labels)
     }
 
     fn expr(&self, query: &str) -> Result<String, String> {
@@ -215,7 +240,7 @@ impl Add {
 const NAMESPACE: &str = "quick";
 const EXAMPLES: &str = "\
 Examples:
-  logmesh alerts add ManyErrors '{app=\"shop\"} |= \"error\"' --above 100 --for 5m
+  logmesh alerts add ManyErrors '{app=\"shop\"} |= \"error\"' --above 100 --for 5m --severity critical --label team=shop
   logmesh alerts add HostSilent '{job=\"syslog\"}' --silent host --test
   logmesh alerts add NewError level:error --new-pattern --by service_name
   logmesh alerts add ShopChanged '{app=\"shop\"}' --difference --ignore pod --print";

@@ -1,16 +1,18 @@
 //! The node and the tenant whose rules a command uses.
 
+use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
-use logmesh::api::alerts::groups::GROUPS_PATH;
-use logmesh::api::alerts::receivers::{DELIVERY_PATH, Delivery};
+use logmesh::api::alerts::groups::{GROUPS_PATH, GroupSpec};
+use logmesh::api::alerts::receivers::{DELIVERY_PATH, Delivery, Recipients};
 use logmesh::api::alerts::states::{GroupStatus, Groups, RULES_PATH};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 use crate::Failure;
 use crate::client::{Answer, Client, Target};
+use crate::output::{printable, stdout, warn};
 
 /// The flags that select rules.
 #[derive(Debug, Args)]
@@ -61,6 +63,22 @@ impl Ruler {
     /// Returns the receivers of the tenant.
     pub(super) fn delivery(&self) -> Result<Delivery, Failure> {
         Ok(self.get(DELIVERY_PATH, &[])?.json(&self.client)?)
+    }
+
+    /// Says which receivers get the alerts of a group with one rule. Says nothing if the node cannot tell.
+    pub(super) fn tell_recipients(&self, group: &GroupSpec) -> Result<(), Failure> {
+        let answer = self.client.post(DELIVERY_PATH, &[], &self.headers(), group.to_yaml().as_bytes()).ok();
+        let found = answer.and_then(|answer| answer.accepted(&self.client).ok()?.json(&self.client).ok());
+        let Some([Recipients { certain, possible, .. }]): Option<[Recipients; 1]> = found else { return Ok(()) };
+        if certain.is_empty() && possible.is_empty() {
+            warn("no receiver gets its alerts; an admin sees with `logmesh alerts receiver list` what each one takes");
+        }
+        for (names, words) in [(certain, "its alerts go to"), (possible, "only alerts with matching labels go to")] {
+            if !names.is_empty() {
+                writeln!(stdout(), "{words} {}", printable(&names.join(", ")))?;
+            }
+        }
+        Ok(())
     }
 }
 

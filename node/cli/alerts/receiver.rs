@@ -38,13 +38,22 @@ struct Add {
     name: String,
     #[command(flatten)]
     address: Address,
+    /// With --email: the server, like smtp://USER:PASSWORD@HOST for STARTTLS. smtps:// begins with TLS, and smtp+plain:// has none
+    #[arg(long, value_name = "URL", conflicts_with_all = OTHER_THAN_EMAIL)]
+    smtp: Option<String>,
+    /// With --email: the sender [default: the user of --smtp]
+    #[arg(long, value_name = "ADDRESS")]
+    from: Option<String>,
+    /// With --pagerduty: the address of its Events API [default: events.pagerduty.com]
+    #[arg(long, value_name = "URL", conflicts_with_all = OTHER_THAN_PAGERDUTY)]
+    pagerduty_url: Option<String>,
     /// Send only the alerts or samples of this tenant. Can be repeated [default: all tenants, and the mesh itself]
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     tenant: Vec<String>,
     /// Send only the alerts or series whose labels match, such as '{severity="page"}'
     #[arg(long = "match", value_name = "MATCHERS")]
     matchers: Option<String>,
-    /// Repeat a message after this time while its alerts fire. For webhooks, Slack and ntfy [default: 4h]
+    /// Repeat a message after this time while its alerts fire. Not for Alertmanager and remote write [default: 4h]
     #[arg(long, value_name = "DURATION")]
     repeat: Option<String>,
     /// Add a header such as 'X-Scope-OrgID: shop' to each request, or each line of @FILE. Can be repeated
@@ -56,7 +65,7 @@ struct Add {
     /// Verify the receiver with the certificates in this PEM file, instead of those of each node's system
     #[arg(long, value_name = "FILE")]
     receiver_ca: Option<PathBuf>,
-    /// Do not add the usual path of Alertmanager or of remote write to the URL
+    /// Do not add the usual path of Alertmanager, PagerDuty or remote write to the URL
     #[arg(long)]
     exact_url: bool,
     /// Replace the receiver with this name, if there is one
@@ -81,6 +90,12 @@ struct Address {
     /// Send alerts to this topic of ntfy
     #[arg(long, value_name = "URL")]
     ntfy: Option<String>,
+    /// Send alerts to this e-mail address, through the server of --smtp. Can be repeated
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',', requires = "smtp")]
+    email: Vec<String>,
+    /// Open and resolve incidents in PagerDuty with this integration key
+    #[arg(long, value_name = "KEY")]
+    pagerduty: Option<String>,
     /// Send the samples of recording rules to this Prometheus, or to another server that takes remote write
     #[arg(long, value_name = "URL")]
     remote_write: Option<String>,
@@ -107,7 +122,8 @@ impl Receiver {
 
 impl Add {
     fn run(self) -> Result<Exit, Failure> {
-        let (kind, url) = self.address.chosen();
+        let (to, routing_key) = (self.address.email.clone(), self.address.pagerduty.clone());
+        let (kind, url) = self.address.chosen(self.smtp, self.pagerduty_url);
         let mut headers = Vec::new();
         for header in &self.header {
             headers.extend(read_secret(header)?.lines().filter(|line| !line.trim().is_empty()).map(str::to_owned));
@@ -118,13 +134,16 @@ impl Add {
         let new = NewReceiver {
             name: self.name,
             kind,
-            url: read_secret(&url)?,
+            url: url.as_deref().map(read_secret).transpose()?.unwrap_or_default(),
             exact_url: self.exact_url,
             headers,
             ca: self.receiver_ca.as_deref().map(read_file).transpose()?,
             tenants: self.tenant,
             matchers: self.matchers,
             repeat: self.repeat,
+            to,
+            from: self.from,
+            routing_key: routing_key.as_deref().map(read_secret).transpose()?,
         };
         let body = serde_json::to_vec(&new).expect("plain fields can be written as JSON");
         let client = self.target.client(ANSWER_TIMEOUT)?;
@@ -138,15 +157,16 @@ impl Add {
 }
 
 impl Address {
-    fn chosen(self) -> (Kind, String) {
+    fn chosen(self, smtp: Option<String>, pagerduty_url: Option<String>) -> (Kind, Option<String>) {
         let all = [
             (Kind::Alertmanager, self.alertmanager),
             (Kind::Webhook, self.webhook),
             (Kind::Slack, self.slack),
             (Kind::Ntfy, self.ntfy),
             (Kind::RemoteWrite, self.remote_write),
+            (Kind::Email, smtp),
         ];
-        all.into_iter().find_map(|(kind, url)| Some((kind, url?))).expect("clap requires one of the flags")
+        all.into_iter().find_map(|(kind, url)| Some((kind, Some(url?)))).unwrap_or((Kind::PagerDuty, pagerduty_url))
     }
 }
 
@@ -169,8 +189,9 @@ fn list(target: &Target) -> Result<Exit, Failure> {
 }
 
 fn row(receiver: ListedReceiver) -> Vec<String> {
-    let ListedReceiver { name, kind, origin, tenants, matchers, repeat, failures } = receiver;
+    let ListedReceiver { name, kind, origin, to, tenants, matchers, repeat, failures } = receiver;
     let origin = origin.unwrap_or("(secret)".to_owned());
+    let origin = if to.is_empty() { origin } else { format!("{origin} to {}", to.join(",")) };
     let tenants = if tenants.is_empty() { "(all)".to_owned() } else { tenants.join(",") };
     let [matchers, repeat] = [matchers, repeat].map(|cell| cell.unwrap_or("-".to_owned()));
     let state = failures.first().map_or("no failure".to_owned(), |failure| format!("fails: {}", failure.reason));
@@ -187,7 +208,7 @@ fn read_secret(argument: &str) -> Result<String, Failure> {
     // `echo` on Windows keeps the quotes.
     let text = text.trim();
     match ['"', '\''].iter().find_map(|&quote| text.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(text) {
-        "" => Err(Failure::Usage("a URL, a token or a header is empty".to_owned())),
+        "" => Err(Failure::Usage("a URL, a key, a token or a header is empty".to_owned())),
         text => Ok(text.to_owned()),
     }
 }
@@ -203,15 +224,19 @@ fn read_text(source: io::Result<impl Read>, name: &str) -> Result<String, Failur
     })
 }
 
+const OTHER_THAN_EMAIL: [&str; 6] = ["alertmanager", "webhook", "slack", "ntfy", "remote_write", "pagerduty"];
+const OTHER_THAN_PAGERDUTY: [&str; 6] = ["alertmanager", "webhook", "slack", "ntfy", "remote_write", "email"];
 /// Maximum size of a file with a secret or with certificates.
 const FILE_BYTES_MAX: u64 = 256 << 10;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
 const EXAMPLES: &str = "\
-Other users of this host can see flags. Instead of a URL, a token or a header, write @FILE to read
-it from a file, or - to read it from the standard input. No node ever shows these secrets again.
+Other users of this host can see flags. Instead of a URL, a key, a token or a header, write @FILE to
+read it from a file, or - to read it from the standard input. No node ever shows these secrets again.
 
 Examples:
   logmesh alerts receiver add main --alertmanager http://127.0.0.1:9093
   logmesh alerts receiver add team --slack @slack-url.txt --tenant shop
   logmesh alerts receiver add phone --ntfy - --match '{severity=\"page\"}' --repeat 30m
+  logmesh alerts receiver add mail --email ops@example.com --smtp @smtp-url.txt
+  logmesh alerts receiver add pager --pagerduty @key.txt --match severity=critical
   logmesh alerts receiver add metrics --remote-write http://127.0.0.1:9090";

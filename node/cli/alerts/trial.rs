@@ -40,4 +40,4 @@ fn row(trial: &receivers::Trial) -> Vec<String> {
 }
 
 /// Longer than a node waits for receivers, also behind another trial.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(70);

@@ -16,6 +16,12 @@ pub fn erases_texts(facts: &Facts) -> bool {
     facts.contains_key(ERASES_TEXTS)
 }
 
+/// Tells whether the release of the node with these facts cannot send alerts by e-mail or to PagerDuty. A node states
+/// its version after [`PAGERS`], so one that is still starting does not count.
+pub fn lacks_pagers(facts: &Facts) -> bool {
+    facts.contains_key("version") && !facts.contains_key(PAGERS)
+}
+
 /// Returns the tenants that have recently used a node.
 pub fn tenants(facts: &Facts) -> Vec<String> {
     facts.get(TENANTS).into_iter().flat_map(|names| names.split_whitespace()).map(str::to_owned).collect()
@@ -78,6 +84,8 @@ pub const FORMER: &str = "former";
 pub const REPAIRING: &str = "repairing";
 /// The fact that [`erases_texts`] asks for.
 pub const ERASES_TEXTS: &str = "erases_texts";
+/// The fact that [`lacks_pagers`] asks for.
+pub const PAGERS: &str = "pagers";
 /// Maximum size of [`TENANTS`]. Further tenants are left out.
 const TENANTS_BYTES_MAX: usize = 1 << 10;
 /// Maximum size of [`ABSENT`], which is enough for about 30 members.

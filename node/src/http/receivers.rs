@@ -4,7 +4,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use logmesh_alerts::receivers::{self, PREFIX, Receiver, ReceiverError, check_name};
-use logmesh_api::alerts::receivers::{Delivery, ListedReceiver, NewReceiver, Trial};
+use logmesh_alerts::rule::Group;
+use logmesh_api::alerts::receivers::{Delivery, Kind, ListedReceiver, NewReceiver, Recipients, Trial};
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::Now;
 use logmesh_runtime::clock::Clock;
@@ -31,6 +32,7 @@ pub(super) async fn add(
     let read = read_receiver(&uri, body).await;
     caller.audit(&read.as_ref().map_or_else(|_| Params::default(), |(_, listed, _)| audited(listed)));
     let (definition, listed, may_replace) = read?;
+    refuse_older_members(&app, &listed.kind)?;
     let row =
         move |replica: &Replica, now: Now| receivers::put(replica.policies(), definition, may_replace, now.timestamp);
     app.policies.change(row).await?;
@@ -64,6 +66,20 @@ pub(super) async fn delivery(State(app): State<SharedApp>, caller: Caller) -> Re
     Ok(SortedJson(delivery_of(&app, |tenant| tenants.iter().any(|own| own == tenant))))
 }
 
+/// `POST /logmesh/v1/alerts/delivery`, with a group of rules.
+pub(super) async fn recipients(
+    State(app): State<SharedApp>,
+    caller: Caller,
+    body: Body,
+) -> Result<SortedJson<Vec<Recipients>>, Refused> {
+    let (tenant, bytes) = (caller.tenant()?, body::read_form(body, BODY_BYTES_MAX).await?);
+    app.limiter.readers(&caller.scope()?.charged).start_request()?;
+    let notifier = app.alerts.notifier.clone();
+    let find = move || Group::parse(&bytes).map(|group| notifier.recipients(&tenant, &group));
+    let found = app.queries.run_blocking(find).await?;
+    found.map(SortedJson).map_err(|errors| Refused::bad_request(errors.to_string()))
+}
+
 /// Returns the state of delivery for the tenants that `is_visible` accepts.
 pub(super) fn delivery_of(app: &App, is_visible: impl Fn(&str) -> bool) -> Delivery {
     app.alerts.notifier.delivery(all(app), app.alerts.ruler.rule_counts(), is_visible)
@@ -87,10 +103,20 @@ async fn read_receiver(uri: &Uri, body: Body) -> Result<(NewReceiver, ListedRece
     Ok((definition, listed, Params::read_known(uri, &["replace"])?.flag("replace")?))
 }
 
+/// Refuses while a member would evaluate rules without sending their alerts to such a receiver.
+fn refuse_older_members(app: &App, kind: &Kind) -> Result<(), Refused> {
+    let seen = app.seen.borrow();
+    let Some(node) = receivers::unable_nodes(&seen, kind).into_iter().next() else { return Ok(()) };
+    let (name, kind) = (seen.called(node), kind.word());
+    let sentence = format!("the member {name} runs a release that cannot send to the kind {kind}; upgrade it first");
+    Err(Refused::new(StatusCode::CONFLICT, sentence))
+}
+
 fn audited(listed: &ListedReceiver) -> Params {
     let mut params = Params::default().with("name", &listed.name).with("kind", listed.kind.word());
     for (name, values) in [
         ("origin", listed.origin.as_slice()),
+        ("to", listed.to.as_slice()),
         ("tenant", listed.tenants.as_slice()),
         ("matchers", listed.matchers.as_slice()),
         ("repeat", listed.repeat.as_slice()),
@@ -124,7 +150,6 @@ impl From<ReceiverError> for Refused {
     }
 }
 
-const FIELDS: &str =
-    "name, kind and url, and optionally exact_url, ca, matchers, repeat and the lists headers and tenants";
+const FIELDS: &str = "name, kind and url, and optionally exact_url, ca, matchers, repeat, from, routing_key and the lists headers, tenants and to";
 /// Maximum size of the body. Larger than any receiver, so that the error can name the limit of receivers.
 const BODY_BYTES_MAX: usize = 512 << 10;

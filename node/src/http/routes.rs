@@ -172,7 +172,7 @@ fn descriptions() -> Routes {
         ("/logmesh/v1/status", get(admin::status)),
         ("/logmesh/v1/members", get(admin::members)),
         (logmesh_api::hosts::PATH, get(hosts::list)),
-        ("/logmesh/v1/alerts/delivery", get(receivers::delivery)),
+        ("/logmesh/v1/alerts/delivery", get(receivers::delivery).post(receivers::recipients)),
         ("/logmesh/v1/alerts/silences", get(silences::list)),
         ("/logmesh/v1/baselines", get(baselines::list)),
         ("/logmesh/v1/views", get(views::list)),

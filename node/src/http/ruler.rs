@@ -9,8 +9,8 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
-use axum::http::header::{CONTENT_TYPE, IF_NONE_MATCH};
-use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH};
+use axum::http::{HeaderMap, HeaderName, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post};
 use logmesh_alerts::groups::{GroupError, StoredGroup, removals};
@@ -73,17 +73,24 @@ async fn list_namespace(
     if groups.is_empty() { Err(not_found(NO_GROUPS)) } else { Ok(by_namespace(&groups)) }
 }
 
-/// `GET /loki/api/v1/rules/{namespace}/{group}`
+/// `GET /loki/api/v1/rules/{namespace}/{group}`, as YAML or with `format=json`. Its `ETag` is the version of the group.
 async fn show_group(
     State(app): State<SharedApp>,
     caller: Caller,
     Path((namespace, name)): Path<(String, String)>,
+    uri: Uri,
 ) -> Result<Response, Refused> {
     let group = named(visible(&app, caller, Some(&namespace)).await?, &name)?;
-    Ok(yaml(group.stored.spec.to_yaml()))
+    let body = match Params::read(&uri, &Bytes::new()).first("format") {
+        None | Some("yaml") => yaml(group.stored.spec.to_yaml()),
+        Some("json") => Json(&group.stored.spec).into_response(),
+        Some(_) => return Err(Refused::bad_request("parameter format: must be yaml or json")),
+    };
+    Ok((tag_of(&group.stored), body).into_response())
 }
 
 /// `POST /loki/api/v1/rules/{namespace}`. Replaces the group with the same name, unless `If-None-Match` is `*`.
+/// With `If-Match`, it edits only that version of the group, which keeps its selector.
 async fn save(
     State(app): State<SharedApp>,
     caller: Caller,
@@ -104,7 +111,8 @@ async fn save(
     let mut group = StoredGroup { tenant, namespace, selector, incarnation, spec };
     let (_turn, id) = (app.policies.operator_turn().await, group.id());
     let tenants = [group.tenant.clone()];
-    if let Some(known) = app.alerts.ruler.groups(&tenants, None).into_iter().find(|known| known.id == id) {
+    let known = app.alerts.ruler.groups(&tenants, None).into_iter().find(|known| known.id == id);
+    if let Some(known) = &known {
         if !known.stored.is_visible(&tenants, group.selector.as_deref()) {
             let sentence = "a group with this name exists outside the selector of this token; choose another name";
             return Err(Refused::new(StatusCode::CONFLICT, sentence));
@@ -114,8 +122,16 @@ async fn save(
         }
         group.incarnation = group.incarnation.and(known.stored.incarnation);
     }
+    if let Some(wanted) = headers.get(IF_MATCH) {
+        // Proxies that compress an answer add to its tag.
+        let is_wanted = |version: String| wanted == "*" || wanted.to_str().is_ok_and(|tags| tags.contains(&version));
+        let changed = || Refused::new(StatusCode::PRECONDITION_FAILED, "the group was changed or removed meanwhile");
+        let known = known.filter(|known| is_wanted(known.stored.version())).ok_or_else(changed)?;
+        group = StoredGroup { spec: group.spec, ..known.stored.clone() };
+    }
+    let tag = tag_of(&group);
     put(&app, group).await?;
-    Ok(accepted())
+    Ok((tag, accepted()).into_response())
 }
 
 /// `DELETE /loki/api/v1/rules/{namespace}`
@@ -212,6 +228,10 @@ fn by_namespace(groups: &[Arc<Loaded>]) -> Response {
         namespaces.entry(&group.stored.namespace).or_default().push(&group.stored.spec);
     }
     yaml(to_yaml(&namespaces))
+}
+
+fn tag_of(group: &StoredGroup) -> [(HeaderName, String); 1] {
+    [(ETAG, format!("\"{}\"", group.version()))]
 }
 
 fn yaml(text: String) -> Response {

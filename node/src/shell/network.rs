@@ -52,6 +52,7 @@ impl Network {
         let facts = [
             (announce::VERSIONS, Versions::PRESENT.to_string()),
             (logmesh_runtime::facts::ERASES_TEXTS, "1".to_owned()),
+            (logmesh_runtime::facts::PAGERS, "1".to_owned()),
             (announce::FOOTPRINTS, "1".to_owned()),
             (announce::WORDS, "1".to_owned()),
             (announce::NAME, config.own.name.clone()),

@@ -3,6 +3,7 @@
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::text::{cut, one_line};
+use super::trace::shorten;
 use crate::alert::{Notice, Pairs};
 
 /// Returns the notice with only the alerts that have fired, each in its outgoing form.
@@ -13,7 +14,7 @@ pub(crate) fn prepare(mut notice: Notice) -> Notice {
         alert.annotations = with_valid_names(std::mem::take(&mut alert.annotations));
         alert.annotations.values_mut().for_each(|value| *value = cut(value, ANNOTATION_BYTES_MAX));
         alert.lines.truncate(LINES_MAX);
-        alert.lines.iter_mut().for_each(|line| *line = cut(&one_line(&cut(line, LINE_BYTES_MAX)), LINE_BYTES_MAX));
+        alert.lines.iter_mut().for_each(|line| *line = shorten(&one_line(line), LINE_BYTES_MAX));
         let link = alert.link.take().filter(|link| link.starts_with("http://") || link.starts_with("https://"));
         alert.link = link.map(|link| utf8_percent_encode(&link, UNSAFE_IN_LINKS).to_string());
     }
@@ -62,7 +63,7 @@ fn insert_new(pairs: &mut Pairs, mut name: String, value: String) {
 }
 
 /// The label that keeps the alerts and series of tenants apart.
-pub(super) const TENANT_LABEL: &str = "logmesh_tenant";
+pub(crate) const TENANT_LABEL: &str = "logmesh_tenant";
 /// Maximum lines of an alert.
 const LINES_MAX: usize = 10;
 const LINE_BYTES_MAX: usize = 1 << 10;

@@ -73,6 +73,50 @@ fn ntfy_gets_a_small_plain_body_and_no_further_header() {
 }
 
 #[test]
+fn an_email_has_text_from_logs_only_in_its_body() {
+    let mut notice = hostile(&HOSTILE.repeat(500), 60);
+    notice.rule = "Rule".into();
+    let Request { headers, body } = requests(Kind::Email, notice).remove(0);
+    assert_eq!(
+        Vec::from_iter(headers.iter().map(|(_, value)| value)),
+        ["[FIRING:60] default / Rule", "auto-generated"]
+    );
+    let text = String::from_utf8(body).unwrap();
+    assert!(text.len() < 200 << 10 && text.contains("| <!channel>") && text.contains("\n\n40 more:"), "{text}");
+    assert_plain(&text);
+}
+
+#[test]
+fn pagerduty_gets_events_within_its_limits_and_with_keys_that_never_change() {
+    let mut large = hostile(&HOSTILE.repeat(5000), 1);
+    large.alerts[0].labels.extend((0..2000).map(|at| (format!("l{at}"), "\0".repeat(300))));
+    large.alerts[0].annotations.extend((0..63).map(|at| (format!("a{at}"), "\"".repeat(9000))));
+    let request = requests(Kind::PagerDuty, large).remove(0);
+    let summary = json_of(&request)["payload"]["summary"].as_str().unwrap().to_owned();
+    assert!(request.body.len() < 256_000 && summary.chars().count() <= 1024 && !summary.contains('\n'));
+
+    for (label, expected) in
+        [("Warn", "warning"), ("page", "critical"), ("info", "info"), ("p3", "error"), ("", "error")]
+    {
+        let mut notice = notice("shop", 3, "a");
+        notice.alerts[0].labels.insert("severity".into(), label.into());
+        assert_eq!(json_of(&requests(Kind::PagerDuty, notice)[0])["payload"]["severity"], expected);
+    }
+    let event = json_of(&requests(Kind::PagerDuty, notice("shop", 3, "a"))[0]);
+    assert_eq!(event["dedup_key"], "logmesh-64c6b1f3b03984016e2606ff52d36c2e-2f0f7080");
+    assert_eq!([&event["payload"]["summary"], &event["payload"]["source"]], ["shop / Rule | host=a", "a"]);
+}
+
+#[test]
+fn a_small_message_keeps_the_exception_of_each_line() {
+    let mut notice = notice("shop", 3, "a b c");
+    let trace = format!("Traceback (most recent call last):\n{}shop.Late: 7", "  File \"a\", line 1\n".repeat(24));
+    notice.alerts.iter_mut().for_each(|alert| alert.lines = vec![trace.clone(); 3]);
+    let text = String::from_utf8(requests(Kind::Ntfy, notice).remove(0).body).unwrap();
+    assert_eq!(text.matches("shop.Late: 7").count(), 9, "{text}");
+}
+
+#[test]
 fn people_see_gaps_first_and_no_settings() {
     let mut notice = notice("shop", 3, "a -b2");
     let names = ["a", "logmesh_condition", "logmesh_incomplete", "summary"];
@@ -116,7 +160,8 @@ fn hostile(text: &str, count: usize) -> Notice {
 
 fn requests(kind: Kind, notice: Notice) -> Vec<Request> {
     let (receiver, at) = (Receiver::new(&receiver("r", kind), notice.at).unwrap(), notice.at);
-    let message = Message { shown: (0..notice.alerts.len()).collect(), notice: Arc::new(outgoing::prepare(notice)) };
+    let shown = (0..notice.alerts.len()).collect();
+    let message = Message { shown, ended: Vec::new(), notice: Arc::new(outgoing::prepare(notice)) };
     message.requests(&receiver, "http://page", at)
 }
 

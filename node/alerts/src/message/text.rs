@@ -4,9 +4,10 @@ use logmesh_protocol::time::Timestamp;
 
 use super::Message;
 use super::outgoing::{TENANT_LABEL, tenant_name};
-use crate::alert::Alert;
+use super::trace::shorten;
+use crate::alert::{Alert, Notice};
 
-/// Returns one line with the state, the tenant and the rule. The tenant comes first, so no rule's name can imitate it.
+/// Returns one line with the state, the tenant and the rule.
 pub(super) fn title(message: &Message) -> String {
     let (firing, notice) = (message.firing_count(), &message.notice);
     let state = match (firing, message.shown.len() - firing) {
@@ -14,7 +15,12 @@ pub(super) fn title(message: &Message) -> String {
         (firing, 0) => format!("FIRING:{firing}"),
         (firing, resolved) => format!("FIRING:{firing}, RESOLVED:{resolved}"),
     };
-    cut(&format!("[{state}] {} / {}", tenant_name(&notice.group.tenant), one_line(&notice.rule)), TITLE_BYTES_MAX)
+    cut(&format!("[{state}] {}", rule_name(notice)), TITLE_BYTES_MAX)
+}
+
+/// Returns the tenant and the rule. The tenant comes first, so no rule's name can imitate it.
+pub(super) fn rule_name(notice: &Notice) -> String {
+    format!("{} / {}", tenant_name(&notice.group.tenant), one_line(&notice.rule))
 }
 
 /// Describes an alert in at most `bytes_max`. Only the first line begins without an indentation.
@@ -36,7 +42,7 @@ pub(super) fn describe(alert: &Alert, bytes_max: usize) -> String {
     let share = if lines.is_empty() { bytes_max } else { bytes_max / 2 };
     text += &cut(&annotations.collect::<String>(), share);
     let line_bytes_max = (bytes_max.saturating_sub(text.len()) / lines.len().max(1)).max(LINE_BYTES_MIN);
-    text.extend(lines.iter().map(|line| cut(&format!("\n  | {line}"), line_bytes_max)));
+    text.extend(lines.iter().map(|line| format!("{QUOTE}{}", shorten(line, line_bytes_max - QUOTE.len()))));
     cut(&text, bytes_max)
 }
 
@@ -78,7 +84,7 @@ pub(crate) fn cut(text: &str, bytes_max: usize) -> String {
 }
 
 /// Returns the labels that the title does not show.
-fn labels(alert: &Alert) -> Option<String> {
+pub(super) fn labels(alert: &Alert) -> Option<String> {
     let others = alert.labels.iter().filter(|(name, _)| !["alertname", TENANT_LABEL].contains(&name.as_str()));
     let others: Vec<_> = others.map(|(name, value)| format!("{name}={}", one_line(value))).collect();
     (!others.is_empty()).then(|| others.join(", "))
@@ -91,6 +97,8 @@ fn show_time(at: Timestamp) -> String {
 
 /// The annotations that come before all others.
 const FIRST: [&str; 3] = ["logmesh_incomplete", "summary", "description"];
+/// The beginning of a quoted line.
+const QUOTE: &str = "\n  | ";
 /// The end of a list that is too long.
 const OTHERS: &str = "\n  and others";
 /// Enough for the longest tenant and a name.

@@ -12,10 +12,11 @@ use prometheus_client::metrics::counter::Counter;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::incidents;
 use crate::alert::{Alert, GroupKey, Notice};
 use crate::message::{Message, outgoing};
 use crate::receivers::client::Verdict;
-use crate::receivers::{Receiver, short_hash};
+use crate::receivers::{Format, Receiver, short_hash};
 use crate::silences::Silences;
 
 /// The rules that have alerts for one receiver.
@@ -55,12 +56,16 @@ pub(super) struct Told {
     pub(super) seen_at: Timestamp,
     /// The fingerprints of the firing alerts.
     pub(super) firing: BTreeSet<u32>,
+    /// The incidents that may be open, for a receiver that has some.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) open: BTreeSet<u32>,
 }
 
 /// Identifies a running delivery.
 pub(super) struct Ticket {
     key: RuleKey,
-    notice: Arc<Notice>,
+    /// The notice that needs no further message after this one.
+    settled: Option<Arc<Notice>>,
     told: Told,
 }
 
@@ -72,7 +77,8 @@ impl AlertQueue {
     /// Takes the newest notice of a rule. Returns whether it waits to be sent.
     pub(super) fn offer(&mut self, receiver: &Receiver, notice: &Arc<Notice>, silences: &Silences) -> bool {
         let key = (notice.group.clone(), short_hash(&(&notice.rule, notice.namesake)));
-        if notice.alerts.is_empty() && self.rules.get(&key).is_none_or(Entry::is_idle) {
+        let is_over = |entry: &Entry| entry.is_idle() && entry.told.open.is_empty();
+        if notice.alerts.is_empty() && self.rules.get(&key).is_none_or(is_over) {
             self.rules.remove(&key);
             return false;
         }
@@ -107,10 +113,10 @@ impl AlertQueue {
             match compare(receiver, notice, &entry.told, silences) {
                 (None, told) => entry.told = told,
                 (Some(_), _) if *expires <= now => _ = self.dropped.inc(),
-                (Some(shown), told) => {
+                (Some(message), told) => {
                     entry.is_sending = true;
-                    let message = Message { notice: notice.clone(), shown };
-                    return Some((message, Ticket { key, notice: notice.clone(), told }));
+                    let settled = (receiver.format != Format::PagerDuty).then(|| notice.clone());
+                    return Some((message, Ticket { key, settled, told }));
                 }
             }
             self.bytes -= bytes;
@@ -119,13 +125,14 @@ impl AlertQueue {
     }
 
     /// Ends a delivery. Unless it has succeeded, the rule waits behind all others.
-    pub(super) fn finish(&mut self, Ticket { key, notice, told }: Ticket, verdict: Verdict) {
+    pub(super) fn finish(&mut self, Ticket { key, settled, told }: Ticket, verdict: Verdict) {
         let Some(entry) = self.rules.get_mut(&key) else { return };
         entry.is_sending = false;
         match verdict {
-            Verdict::Delivered => {
+            Verdict::Delivered | Verdict::Partial => {
                 entry.told = told;
-                let sent = entry.waiting.take_if(|waiting| Arc::ptr_eq(&waiting.notice, &notice));
+                let sent =
+                    entry.waiting.take_if(|waiting| settled.is_some_and(|sent| Arc::ptr_eq(&waiting.notice, &sent)));
                 self.bytes -= sent.map_or(0, |sent| sent.bytes);
             }
             Verdict::Refused(_) => entry.not_before = Instant::now() + REFUSAL_PAUSE,
@@ -146,7 +153,9 @@ impl AlertQueue {
     /// Returns what the receiver knows of each rule of a group.
     pub(super) fn told(&self, group: &GroupKey) -> impl Iterator<Item = (u32, &Told)> {
         // The record of a removed rule must end here, or the next evaluation would restore it.
-        let is_needed = |entry: &Entry| !entry.told.firing.is_empty() || entry.used.elapsed() < KEPT / 2;
+        let is_needed = |Entry { told, used, .. }: &Entry| {
+            !told.firing.is_empty() || !told.open.is_empty() || used.elapsed() < KEPT / 2
+        };
         self.entries_of(group).filter(move |(_, entry)| is_needed(entry)).map(|((_, rule), entry)| (*rule, &entry.told))
     }
 
@@ -189,6 +198,13 @@ impl Entry {
     }
 }
 
+impl Told {
+    /// Returns whether the alerts that still fire must be sent again.
+    pub(super) fn is_old(&self, receiver: &Receiver, notice: &Notice) -> bool {
+        Duration::from_nanos(notice.at.as_nanos().abs_diff(self.sent_at.as_nanos())) >= receiver.repeat
+    }
+}
+
 impl Waiting {
     /// Firing alerts expire soon: if no newer notice replaces them, another node may have resolved them.
     fn new(notice: Arc<Notice>) -> Self {
@@ -202,13 +218,21 @@ impl Waiting {
     }
 }
 
-/// Returns the positions of the alerts to send, if a message is due, and what the receiver knows afterwards.
-fn compare(receiver: &Receiver, notice: &Notice, told: &Told, silences: &Silences) -> (Option<Vec<usize>>, Told) {
+/// Returns the number by which [`Told`] knows an alert. It changes if the alert fires anew.
+pub(super) fn fingerprint(alert: &Alert) -> u32 {
+    short_hash(&(&alert.labels, alert.fired_at))
+}
+
+/// Returns the message, if one is due, and what the receiver knows afterwards.
+fn compare(receiver: &Receiver, notice: &Arc<Notice>, told: &Told, silences: &Silences) -> (Option<Message>, Told) {
+    if receiver.format == Format::PagerDuty {
+        return incidents::next_event(receiver, notice, told, silences);
+    }
     let (is_direct, is_silenced) = (receiver.format.is_direct(), silences.of(notice, Clock::timestamp()));
-    let mut next = Told { sent_at: told.sent_at, seen_at: notice.at, firing: BTreeSet::new() };
+    let mut next = Told { sent_at: told.sent_at, seen_at: notice.at, ..Told::default() };
     let (mut news, mut others) = (Vec::new(), Vec::new());
     for (at, alert) in notice.alerts.iter().enumerate().filter(|(_, alert)| receiver.takes_labels(&alert.labels)) {
-        let fingerprint = short_hash(&(&alert.labels, alert.fired_at));
+        let fingerprint = fingerprint(alert);
         let (is_told, is_shown) = (told.firing.contains(&fingerprint), !(is_direct && is_silenced(&alert.labels)));
         let is_news = alert.resolved_at.map_or(!is_told, |end| is_told || end > told.seen_at.max(receiver.added));
         match alert.resolved_at {
@@ -221,13 +245,12 @@ fn compare(receiver: &Receiver, notice: &Notice, told: &Told, silences: &Silence
             if is_news { &mut news } else { &mut others }.push(at);
         }
     }
-    let is_old = Duration::from_nanos(notice.at.as_nanos().abs_diff(told.sent_at.as_nanos())) >= receiver.repeat;
-    if news.is_empty() && (others.is_empty() || !is_old) {
+    if news.is_empty() && (others.is_empty() || !told.is_old(receiver, notice)) {
         return (None, next);
     }
     news.sort_by_key(|&at| notice.alerts[at].resolved_at.is_some());
     news.append(&mut others);
-    (Some(news), Told { sent_at: notice.at, ..next })
+    (Some(Message { notice: notice.clone(), shown: news, ended: Vec::new() }), Told { sent_at: notice.at, ..next })
 }
 
 /// Returns `newer`, with the resolved alerts that only `older` still has, because the receiver may not have got them.

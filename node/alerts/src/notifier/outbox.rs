@@ -82,8 +82,10 @@ impl Outbox {
         self.health.on_outcome(&self.receiver.name, verdict, &outcome.reason);
         let counter = if verdict == Verdict::Delivered { &self.counters.delivered } else { &self.counters.failed };
         counter.inc();
-        if self.receiver.format == Format::Slack {
-            self.health.pause(SLACK_PAUSE);
+        match self.receiver.format {
+            Format::Slack => self.health.pause(SLACK_PAUSE),
+            Format::PagerDuty => self.health.pause(PAGERDUTY_PAUSE),
+            Format::Alertmanager | Format::Webhook | Format::Ntfy | Format::RemoteWrite | Format::Email => {}
         }
     }
 
@@ -110,7 +112,8 @@ impl Outbox {
     }
 
     fn has_capacity(&self) -> bool {
-        let is_for_people = matches!(self.receiver.format, Format::Slack | Format::Ntfy);
+        let is_for_people =
+            matches!(self.receiver.format, Format::Slack | Format::Ntfy | Format::Email | Format::PagerDuty);
         self.running < if is_for_people || self.health.is_impaired() { 1 } else { REQUESTS_MAX }
     }
 }
@@ -121,3 +124,5 @@ pub(super) const PROMPT: Duration = Duration::from_millis(500);
 const REQUESTS_MAX: usize = 4;
 /// Slack accepts one message in a second.
 const SLACK_PAUSE: Duration = Duration::from_secs(1);
+/// PagerDuty accepts about 120 events in a minute.
+const PAGERDUTY_PAUSE: Duration = Duration::from_millis(500);

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use logmesh_api::alerts::receivers::{Delivery, Failure, ListedReceiver, ReceiverState};
+use logmesh_api::alerts::receivers::{Delivery, Failure, ListedReceiver, ReceiverState, Recipients};
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::clock::rfc3339;
 use logmesh_runtime::facts::FAILING_RECEIVERS;
 
 use super::{Notifier, Outbox};
+use crate::message::outgoing;
+use crate::receivers::unable_nodes;
+use crate::rule::{Group, Rule};
 
 /// The reason and the beginning of the failures of each receiver, by its id.
 type Fact = BTreeMap<u32, (String, String)>;
@@ -33,7 +36,13 @@ impl Notifier {
                 let (reason, since) = fact.get(&id)?.clone();
                 Some(Failure { node: node.clone(), reason, since })
             };
-            ListedReceiver { failures: facts.iter().filter_map(failure).collect(), ..outbox.receiver.listed() }
+            let listed = outbox.receiver.listed();
+            let unable = unable_nodes(seen, &listed.kind).into_iter().map(|node| Failure {
+                node: seen.called(node),
+                reason: TOO_OLD.to_owned(),
+                since: rfc3339(outbox.receiver.added),
+            });
+            ListedReceiver { failures: unable.chain(facts.iter().filter_map(failure)).collect(), ..listed }
         };
         self.lock().outboxes.values().map(list).collect()
     }
@@ -69,6 +78,23 @@ impl Notifier {
         delivery
     }
 
+    /// Returns the receivers that would get the alerts of each alerting rule of a group of `tenant`.
+    pub fn recipients(&self, tenant: &str, group: &Group) -> Vec<Recipients> {
+        let outboxes = |outbox: &&Outbox| outbox.takes_alerts(tenant);
+        let receivers = Vec::from_iter(self.lock().outboxes.values().filter(outboxes).map(|it| it.receiver.clone()));
+        let of_rule = |rule: &Rule| {
+            let known = outgoing::labels(rule.fixed_labels(), tenant);
+            let is_absent = |name: &str| name == outgoing::TENANT_LABEL || !rule.may_vary(name);
+            let value_of = |name: &str| known.get(name).map(String::as_str).or_else(|| is_absent(name).then_some(""));
+            let names = |decision| {
+                let chosen = receivers.iter().filter(|receiver| receiver.decide(value_of) == decision);
+                Vec::from_iter(chosen.map(|receiver| receiver.name.clone()))
+            };
+            Recipients { rule: rule.name.clone(), certain: names(Some(true)), possible: names(None) }
+        };
+        group.rules.iter().filter(|rule| rule.is_alert).map(of_rule).collect()
+    }
+
     fn own_failures(&self) -> Fact {
         let entry = |outbox: &Outbox| {
             let failure = outbox.health.failure()?;
@@ -77,3 +103,6 @@ impl Notifier {
         self.lock().outboxes.values().filter_map(entry).collect()
     }
 }
+
+const TOO_OLD: &str =
+    "its release cannot send to this kind of receiver, which misses the alerts that it evaluates; upgrade it";

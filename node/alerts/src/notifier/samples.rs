@@ -145,7 +145,7 @@ impl SampleQueue {
     pub(super) fn finish(&mut self, ticket: Ticket, verdict: Verdict) {
         match verdict {
             Verdict::Delivered => self.pop(ticket.group),
-            Verdict::Refused(_) => {
+            Verdict::Partial | Verdict::Refused(_) => {
                 self.dropped.inc();
                 self.pop(ticket.group);
             }

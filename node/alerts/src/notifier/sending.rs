@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use logmesh_runtime::clock::Clock;
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use super::samples::Batch;
 use crate::message::Message;
 use crate::receivers::Receiver;
-use crate::receivers::client::{Outcome, Request, Verdict};
+use crate::receivers::client::{Outcome, Request, Verdict, too_slow};
 use crate::remote_write;
 
 /// The payload of a delivery.
@@ -20,11 +22,12 @@ pub(super) enum Content {
 
 /// Encodes and sends `content`. `external_url` is the address of the page.
 pub(super) async fn send(receiver: Arc<Receiver>, content: Content, external_url: String) -> Outcome {
-    let (sender, outcome) = oneshot::channel();
+    let ((sender, outcome), time_max) = (oneshot::channel(), receiver.time_max().unwrap_or(Duration::MAX));
     let deliver = move || _ = sender.send(post_all(&receiver, &requests(&receiver, &content, &external_url)));
     // If the thread does not start or panics, the channel closes.
     _ = thread::Builder::new().name("receiver".to_owned()).spawn(deliver);
-    outcome.await.unwrap_or_else(|_| Outcome::failed("this node could not send the request".to_owned()))
+    let Ok(outcome) = timeout(time_max, outcome).await else { return Outcome::failed(too_slow(time_max)) };
+    outcome.unwrap_or_else(|_| Outcome::failed("this node could not send the request".to_owned()))
 }
 
 fn requests(receiver: &Receiver, content: &Content, external_url: &str) -> Vec<Request> {
@@ -45,7 +48,7 @@ fn post_all(receiver: &Receiver, requests: &[Request]) -> Outcome {
         match outcome.verdict {
             Verdict::Failed(_) => return outcome,
             Verdict::Delivered if worst.verdict != Verdict::Delivered => {}
-            Verdict::Delivered | Verdict::Refused(_) => worst = outcome,
+            Verdict::Delivered | Verdict::Partial | Verdict::Refused(_) => worst = outcome,
         }
     }
     worst

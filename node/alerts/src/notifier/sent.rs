@@ -1,5 +1,7 @@
 //! The record of a group's deliveries. It travels with the group's state, so that a takeover repeats and skips nothing.
 
+use std::collections::BTreeSet;
+
 use logmesh_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -25,9 +27,10 @@ impl Sent {
             sent.cursors.extend(outbox.samples.cursor(group).map(|cursor| (receiver.id(), cursor)));
             for (rule, told) in outbox.alerts.told(group).filter(|_| receiver.format.is_direct()) {
                 let Some(rest) = space.checked_sub(RULE_BYTES) else { break };
-                let firing = told.firing.iter().copied().take(rest / ALERT_BYTES).collect();
-                let told = Told { firing, ..*told };
-                space = rest - told.firing.len() * ALERT_BYTES;
+                let open = BTreeSet::from_iter(told.open.iter().copied().take(rest / ALERT_BYTES));
+                let firing = told.firing.iter().copied().take(rest / ALERT_BYTES - open.len()).collect();
+                let told = Told { firing, open, ..*told };
+                space = rest - (told.firing.len() + told.open.len()) * ALERT_BYTES;
                 sent.told.push((receiver.id(), rule, told));
             }
         }
@@ -51,5 +54,5 @@ impl Sent {
 
 /// Maximum size of the alerts as JSON.
 const BYTES_MAX: usize = 30 << 10;
-const RULE_BYTES: usize = 100;
+const RULE_BYTES: usize = 110;
 const ALERT_BYTES: usize = 11;

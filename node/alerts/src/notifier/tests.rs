@@ -1,16 +1,21 @@
 //! Drives the outboxes without a network: a test takes the deliveries, and says how they end.
 
-use logmesh_api::alerts::receivers::{Kind, NewReceiver};
+use logmesh_api::alerts::receivers::{Kind, ListedReceiver, NewReceiver};
 use logmesh_api::alerts::silences::{NewSilence, Silence};
 use logmesh_protocol::deletion::{Deletion, DeletionTable};
-use logmesh_protocol::id::NodeId;
+use logmesh_protocol::id::{Boot, NodeId};
 use logmesh_protocol::policy::PolicyRow;
+use logmesh_protocol::replica::Peer;
 use logmesh_query::{Quoted, Texts};
+use logmesh_runtime::announce::Seen;
+use logmesh_runtime::facts::PAGERS;
 use logmesh_runtime::policies::slots::Rank;
 
 use super::*;
 use crate::alert::{Alert, Pairs};
+use crate::message::incident_of;
 use crate::receivers::client::Verdict;
+use crate::rule::Group;
 use crate::silences;
 
 #[tokio::test(start_paused = true)]
@@ -181,6 +186,80 @@ async fn an_erasure_reaches_the_alerts_and_samples_that_wait() {
     assert_eq!(node.record(3, Verdict::Delivered), "p: 2 s2 -s1, p: 3 s3 -s2", "the samples are evaluated again");
 }
 
+#[tokio::test(start_paused = true)]
+async fn pagerduty_gets_one_event_for_each_change_and_every_incident_is_closed() {
+    let node = Node::new([receiver("p", Kind::PagerDuty)]);
+    for (minute, alerts, expected) in [
+        (1, "a b", "a b"),
+        (2, "a b", ""),
+        (3, "a -b3 c", "c -b"),
+        (4, "a -b3 c", ""),
+        (241, "a c", "a c"),
+        (242, "a -b242 c", "-b"),
+        (243, "a", "-c"),
+        (244, "", "-a"),
+        (245, "", ""),
+    ] {
+        node.notifier.notify(notice("default", minute, alerts));
+        assert_eq!(node.events().await, expected, "minute {minute}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pagerduty_misses_no_event_after_a_failure_a_takeover_or_a_silence() {
+    let nodes = [(); 2].map(|()| Node::new([receiver("p", Kind::PagerDuty)]));
+    assert_eq!(nodes[0].notify("default", 1, "a b", Verdict::Delivered), "p: a", "the next event waits");
+    tokio::time::advance(SECOND).await;
+    assert_eq!(nodes[0].deliver(FAILED), "p: b");
+    nodes[1].take_over(&nodes[0]).await;
+    assert_eq!(nodes[0].events().await, "b");
+    nodes[1].notifier.notify(notice("default", 2, "a b"));
+    assert_eq!(nodes[1].events().await, "b");
+    nodes[1].silence("host=~a|c", Silence { tenant: "default".into(), ..Silence::default() });
+    nodes[1].notifier.notify(notice("default", 3, "-a3 b c"));
+    assert_eq!(nodes[1].events().await, "-a");
+}
+
+#[test]
+fn the_recipients_of_a_rule_are_known_before_it_fires() {
+    let taking = |name, matchers: &str| NewReceiver { matchers: Some(matchers.into()), ..receiver(name, Kind::Ntfy) };
+    let node = Node::new([
+        NewReceiver { tenants: vec!["bank".into()], ..receiver("bank", Kind::Email) },
+        taking("hosts", "host=a,logmesh_tenant=shop"),
+        taking("pager", "severity=critical"),
+        taking("rest", "severity!=critical"),
+        receiver("samples", Kind::RemoteWrite),
+    ]);
+    for (tenant, rule, expected) in [
+        ("shop", "expr: 'sum(R)'", "pager / "),
+        ("bank", "expr: 'sum by (host) (R)'", "bank pager / "),
+        ("shop", "expr: 'topk(1, sum by (host) (R)) > 1', labels: {severity: info}", "rest / hosts"),
+        ("shop", "expr: 'R', labels: {severity: '', host: b}", "rest / "),
+        ("shop", "expr: 'sum without (host) (R)', labels: {severity: '{{ $value }}'}", " / pager rest"),
+    ] {
+        let rule = rule.replace('R', "rate({a=`b`}[1m])");
+        let text = format!("{{name: g, labels: {{severity: critical}}, rules: [{{alert: A, {rule}}}]}}");
+        let found = node.notifier.recipients(tenant, &Group::parse(text.as_bytes()).unwrap()).remove(0);
+        assert_eq!(format!("{} / {}", found.certain.join(" "), found.possible.join(" ")), expected, "{rule}");
+    }
+}
+
+#[test]
+fn a_member_of_an_earlier_release_is_reported_for_the_kinds_that_it_lacks() {
+    let node = Node::new([receiver("hook", Kind::Webhook), receiver("mail", Kind::Email)]);
+    let mut seen = Seen::default();
+    for (at, (live, keys)) in
+        [(true, &["version"][..]), (true, &["version", PAGERS]), (true, &[]), (false, &["version"])].iter().enumerate()
+    {
+        let id = NodeId::from_bytes([at as u8; 32]);
+        seen.view.peers.insert(id, Peer { live: *live, boot: Boot::from_bytes([0; 16]), said: Arc::default() });
+        seen.facts.insert(id, Arc::new(keys.iter().map(|key| ((*key).to_owned(), "1".to_owned())).collect()));
+        seen.names.insert(id, format!("n{at}"));
+    }
+    let nodes = |listed: ListedReceiver| Vec::from_iter(listed.failures.into_iter().map(|failure| failure.node));
+    assert_eq!(Vec::from_iter(node.notifier.receivers(&seen, "own").into_iter().map(nodes)), [vec![], vec!["n0"]]);
+}
+
 struct Node {
     notifier: Notifier,
     table: watch::Sender<Arc<PolicyTable>>,
@@ -242,6 +321,16 @@ impl Node {
         }
     }
 
+    /// Delivers the events that the receiver `p` gets in the next seconds.
+    async fn events(&self) -> String {
+        let mut events = Vec::new();
+        for _ in 0..5 {
+            tokio::time::advance(SECOND).await;
+            events.extend(self.deliver(Verdict::Delivered).strip_prefix("p: ").map(str::to_owned));
+        }
+        events.join(" ")
+    }
+
     async fn take_over(&self, other: &Self) {
         let text = serde_json::to_string(&other.notifier.sent(&group("default")).await).unwrap();
         self.notifier.restore(&group("default"), serde_json::from_str(&text).unwrap());
@@ -253,7 +342,9 @@ fn describe(content: &Content) -> Vec<String> {
     match content {
         Content::Alerts(message) => {
             let alerts = message.shown.iter().map(|&at| &message.notice.alerts[at]);
-            alerts.map(|alert| name(&alert.labels, alert.resolved_at.is_some())).collect()
+            let known = notice("", 0, "a b c").alerts.into_iter().filter(|it| message.ended.contains(&incident_of(it)));
+            let ended = known.map(|alert| name(&alert.labels, true));
+            alerts.map(|alert| name(&alert.labels, alert.resolved_at.is_some())).chain(ended).collect()
         }
         Content::Samples(batch) => {
             let ended = batch.before.keys().filter(|labels| !batch.series.contains_key(*labels));
@@ -266,7 +357,15 @@ fn describe(content: &Content) -> Vec<String> {
 
 /// Returns a receiver that no test sends to.
 pub(crate) fn receiver(name: &str, kind: Kind) -> NewReceiver {
-    NewReceiver { name: name.into(), kind, url: "http://receiver.invalid/path".into(), ..NewReceiver::default() }
+    let is_email = kind == Kind::Email;
+    NewReceiver {
+        name: name.into(),
+        url: if is_email { "smtp://me@a.invalid:pw@127.0.0.1" } else { "http://127.0.0.1/path" }.into(),
+        to: Vec::from_iter(is_email.then(|| "you@a.invalid".into())),
+        routing_key: (kind == Kind::PagerDuty).then(|| "k".repeat(32)),
+        kind,
+        ..NewReceiver::default()
+    }
 }
 
 /// Returns a notice. In `alerts`, `a` fires on the host a, and `-a4` was resolved in minute 4.

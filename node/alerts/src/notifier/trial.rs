@@ -11,7 +11,7 @@ use super::samples::Batch;
 use super::sending::{self, Content};
 use crate::alert::{Alert, GroupKey, Notice, Pairs};
 use crate::message::text::{cut, one_line};
-use crate::message::{Message, outgoing};
+use crate::message::{Message, incident_of, outgoing};
 use crate::receivers::client::Verdict;
 use crate::receivers::{Format, RESEND_PAUSE, Receiver};
 
@@ -61,7 +61,14 @@ fn content(receiver: &Receiver, node: &str, external_url: &str) -> Content {
     let (group, rule) =
         (GroupKey { tenant, namespace: "logmesh".to_owned(), name: "trial".to_owned() }, RULE.to_owned());
     let notice = Notice { group, selector: None, rule, namesake: 0, interval: RESEND_PAUSE, at, alerts: vec![alert] };
-    Content::Alerts(Message { notice: Arc::new(outgoing::prepare(notice)), shown: vec![0] })
+    let mut notice = outgoing::prepare(notice);
+    let mut ended = Vec::new();
+    if receiver.format == Format::PagerDuty {
+        // A trial must not look urgent, or leave an incident open.
+        notice.alerts[0].labels.insert("severity".to_owned(), "info".to_owned());
+        ended.push(incident_of(&notice.alerts[0]));
+    }
+    Content::Alerts(Message { notice: Arc::new(notice), shown: vec![0], ended })
 }
 
 fn pairs<const N: usize>(pairs: [(&str, &str); N]) -> Pairs {

@@ -20,11 +20,15 @@ pub(super) struct Address {
 }
 
 impl Address {
-    /// Parses `text`, and completes its path for `format`. The error does not quote it.
-    pub(super) fn parse(text: &str, format: Option<Format>) -> Result<Self, &'static str> {
+    /// Parses `text`, and completes its path for `format` unless it `is_exact`. The error does not quote it.
+    pub(super) fn parse(text: &str, format: Format, is_exact: bool) -> Result<Self, &'static str> {
         let text = text.trim();
-        let has_scheme = |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphabetic());
+        let has_scheme =
+            |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'+');
         let (scheme, rest) = text.split_once("://").filter(has_scheme).unwrap_or(("", text));
+        if format == Format::Email && rest.trim_end_matches('/').contains(['/', '?', '#']) {
+            return Err("it can have no path; write /, ? and # in a password as %2F, %3F and %23");
+        }
         let rest = rest.split('#').next().unwrap_or_default();
         let (authority, rest) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
         let (path, query) = rest.split_at(rest.find('?').unwrap_or(rest.len()));
@@ -33,13 +37,18 @@ impl Address {
         let port = port
             .transpose()
             .map_err(|_| "its port is not a number; write /, ? and # in a password as %2F, %3F and %23")?;
-        let scheme = match scheme.to_ascii_lowercase().as_str() {
-            "" if port.is_some_and(|port| port != 443) => "http",
-            "" | "https" => "https",
-            "http" => "http",
+        let scheme = match (format, scheme.to_ascii_lowercase().as_str()) {
+            (Format::Email, "") if port == Some(465) => "smtps",
+            (Format::Email, "" | "smtp") => "smtp",
+            (Format::Email, "smtps") => "smtps",
+            (Format::Email, "smtp+plain") => "smtp+plain",
+            (Format::Email, _) => return Err("it must begin with smtp://, smtps:// or smtp+plain://"),
+            (_, "") if port.is_some_and(|port| port != 443) => "http",
+            (_, "" | "https") => "https",
+            (_, "http") => "http",
             _ => return Err("it must begin with http:// or https://"),
         };
-        let (prefix, suffix) = complete(path, format)?;
+        let (prefix, suffix) = complete(path, (!is_exact).then_some(format))?;
         let origin = format!("{scheme}://{host}");
         let uri: Uri = format!("{origin}{prefix}{suffix}{query}").parse().map_err(|_| INVALID)?;
         if uri.host().is_none_or(str::is_empty) {
@@ -59,8 +68,12 @@ impl Address {
 
     /// Returns whether requests stay on this host.
     pub(super) fn is_loopback(&self) -> bool {
-        let host = self.uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+        self.host() == "localhost" || self.host().parse().is_ok_and(|address: IpAddr| address.is_loopback())
+    }
+
+    /// Returns the name or the IP address of the host.
+    pub(super) fn host(&self) -> &str {
+        self.uri.host().unwrap_or_default().trim_matches(['[', ']'])
     }
 }
 
@@ -78,17 +91,21 @@ fn complete(path: &str, format: Option<Format>) -> Result<(&str, &'static str), 
             None if WRITE_WORDS.iter().any(|word| last.contains(word)) => (trimmed, ""),
             None => (trimmed, WRITE),
         }),
+        Some(Format::PagerDuty) => Ok((without(&[ENQUEUE, "/v2"]).unwrap_or(trimmed), ENQUEUE)),
         Some(Format::Ntfy) if last.is_empty() => Err("it must end with the topic, like https://HOST/TOPIC"),
         Some(Format::Ntfy) => Ok((trimmed, "")),
-        Some(Format::Webhook | Format::Slack) | None => Ok((path, if path.is_empty() { "/" } else { "" })),
+        Some(Format::Webhook | Format::Slack | Format::Email) | None => {
+            Ok((path, if path.is_empty() { "/" } else { "" }))
+        }
     }
 }
 
 const ALERTS: &str = "/api/v2/alerts";
+const ENQUEUE: &str = "/v2/enqueue";
 const WRITE: &str = "/api/v1/write";
 /// Words with which the routes for remote write end, as in Mimir, Thanos and InfluxDB.
 const WRITE_WORDS: [&str; 4] = ["write", "push", "receive", "ingest"];
-const INVALID: &str = "it is not an address like https://HOST/PATH";
+const INVALID: &str = "it is not an address like SCHEME://HOST/PATH";
 
 #[cfg(test)]
 mod tests {
@@ -96,7 +113,7 @@ mod tests {
 
     #[test]
     fn addresses_are_read_as_people_paste_them() {
-        use Format::{Alertmanager, Ntfy, RemoteWrite, Webhook};
+        use Format::{Alertmanager, Email, Ntfy, PagerDuty, RemoteWrite, Webhook};
         for (format, text, expected) in [
             (Alertmanager, "a:9093", Some("http://a:9093/api/v2/alerts")),
             (Alertmanager, " HTTP://a/#/alerts?silenced=false\n", Some("http://a/api/v2/alerts")),
@@ -110,6 +127,14 @@ mod tests {
             (Ntfy, "a/topic/", Some("https://a/topic")),
             (Webhook, "a:1?next=http://b/", Some("http://a:1/?next=http://b/")),
             (Webhook, "http://a/b/", Some("http://a/b/")),
+            (PagerDuty, "a", Some("https://a/v2/enqueue")),
+            (PagerDuty, "https://a/v2/enqueue/", Some("https://a/v2/enqueue")),
+            (Email, "u@b:p@a", Some("smtp://a/")),
+            (Email, "a:465", Some("smtps://a:465/")),
+            (Email, "SMTP+plain://[::1]:25/", Some("smtp+plain://[::1]:25/")),
+            (Email, "smtp://u:12#34@a", None),
+            (Email, "https://a", None),
+            (Webhook, "smtp://a", None),
             (Ntfy, "https://a/", None),
             (Webhook, "", None),
             (Webhook, "http:///a", None),
@@ -118,10 +143,10 @@ mod tests {
             (Webhook, "http://a:65536", None),
             (Webhook, "http://a/b\r\nc: d", None),
         ] {
-            let found = Address::parse(text, Some(format)).ok().map(|address| address.uri.to_string());
+            let found = Address::parse(text, format, false).ok().map(|address| address.uri.to_string());
             assert_eq!(found.as_deref(), expected, "{text}");
         }
-        let address = Address::parse("http://u:p@%2F@a/x", None).unwrap();
+        let address = Address::parse("http://u:p@%2F@a/x", Webhook, true).unwrap();
         assert_eq!((address.credentials.unwrap(), address.uri.to_string()), (b"u:p@/".to_vec(), "http://a/x".into()));
     }
 }

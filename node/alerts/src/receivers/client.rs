@@ -22,11 +22,13 @@ pub(super) struct Client {
     tls: Option<Connector>,
     is_secure: bool,
     is_loopback: bool,
+    /// The pause after a 429 without `Retry-After`.
+    pub(super) busy_pause: Duration,
     /// Made for the first request, because most nodes never send.
     agent: OnceLock<Agent>,
 }
 
-/// The content of a `POST`.
+/// The content of a `POST` or an e-mail.
 pub(crate) struct Request {
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: Vec<u8>,
@@ -46,6 +48,8 @@ pub(crate) struct Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Delivered,
+    /// Only some recipients have got it. It is reported as a failure, but not sent again.
+    Partial,
     /// The receiver would give this status again.
     Refused(u16),
     /// Another attempt may succeed, but not before this time has passed.
@@ -73,9 +77,10 @@ impl Client {
         if ca.is_some() && !address.is_secure() {
             return Err("ca: certificates need an address with https://".to_owned());
         }
-        let tls = ca.map(|pem| Connector::trusting(pem).ok_or("ca: it has no valid certificate as PEM")).transpose()?;
+        let tls = ca.map(|pem| Connector::trusting(pem).ok_or(INVALID_CA)).transpose()?;
         let (is_secure, is_loopback) = (address.is_secure(), address.is_loopback());
-        Ok(Self { uri: address.uri.clone(), headers, tls, is_secure, is_loopback, agent: OnceLock::new() })
+        let (uri, busy_pause) = (address.uri.clone(), Duration::ZERO);
+        Ok(Self { uri, headers, tls, is_secure, is_loopback, busy_pause, agent: OnceLock::new() })
     }
 
     /// Returns the values of the receiver's own headers.
@@ -92,7 +97,8 @@ impl Client {
         for (name, value) in &self.headers {
             post = post.header(name, value);
         }
-        post.send(&request.body[..]).map_or_else(|error| Outcome::failed(explain(&error)), read)
+        let answer = post.send(&request.body[..]);
+        answer.map_or_else(|error| Outcome::failed(explain(&error)), |response| read(response, self.busy_pause))
     }
 
     fn new_agent(&self) -> Agent {
@@ -125,12 +131,13 @@ fn read_header(line: &str) -> Option<(HeaderName, HeaderValue)> {
     Some((name.trim().parse().ok()?, value))
 }
 
-fn read(response: Response<Body>) -> Outcome {
+fn read(response: Response<Body>, busy_pause: Duration) -> Outcome {
     let status = response.status();
     let pause = response.headers().get(RETRY_AFTER).and_then(|value| read_retry_after(value.to_str().ok()?));
     let verdict = match status {
         _ if status.is_success() => Verdict::Delivered,
-        StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => Verdict::Failed(pause.unwrap_or_default()),
+        StatusCode::TOO_MANY_REQUESTS => Verdict::Failed(pause.unwrap_or(busy_pause)),
+        StatusCode::REQUEST_TIMEOUT => Verdict::Failed(pause.unwrap_or_default()),
         _ if status.is_server_error() => Verdict::Failed(pause.unwrap_or_default()),
         _ => Verdict::Refused(status.as_u16()),
     };
@@ -155,10 +162,10 @@ fn read_retry_after(text: &str) -> Option<Duration> {
 /// Returns the cause in our own words, because those of the libraries can contain the address.
 fn explain(error: &ureq::Error) -> String {
     match error {
-        ureq::Error::Timeout(_) => format!("it did not answer within {}s", REQUEST_TIME_MAX.as_secs()),
+        ureq::Error::Timeout(_) => too_slow(REQUEST_TIME_MAX),
         ureq::Error::HostNotFound => UNKNOWN_HOST.to_owned(),
-        ureq::Error::Rustls(error) => explain_tls(error).to_owned(),
-        ureq::Error::Io(error) => explain_io(error),
+        ureq::Error::Rustls(error) => explain_tls(error, "http://"),
+        ureq::Error::Io(error) => explain_io(error, "http://"),
         ureq::Error::ConnectProxyFailed(_) => "the proxy refused the connection".to_owned(),
         ureq::Error::Protocol(_) => "its answer is not HTTP; it may need https://".to_owned(),
         ureq::Error::LargeResponseHeader(..) => format!("its headers exceed {ANSWER_HEAD_BYTES_MAX} bytes"),
@@ -166,16 +173,22 @@ fn explain(error: &ureq::Error) -> String {
     }
 }
 
-fn explain_io(error: &io::Error) -> String {
+/// Returns the cause of a timeout.
+pub(crate) fn too_slow(limit: Duration) -> String {
+    format!("it did not answer within {}s", limit.as_secs())
+}
+
+/// Returns the cause of a failed connection. `other_scheme` suits a server that does not begin with TLS.
+pub(super) fn explain_io(error: &io::Error, other_scheme: &str) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(error) => explain_tls(error).to_owned(),
+        Some(error) => explain_tls(error, other_scheme),
         None if error.to_string().contains("lookup address") => UNKNOWN_HOST.to_owned(),
         None => format!("the connection failed: {}", error.kind()),
     }
 }
 
-fn explain_tls(error: &rustls::Error) -> &'static str {
-    match error {
+fn explain_tls(error: &rustls::Error, other_scheme: &str) -> String {
+    let cause = match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
             "its certificate is unknown; name its authority with --receiver-ca"
         }
@@ -184,13 +197,14 @@ fn explain_tls(error: &rustls::Error) -> &'static str {
         }
         rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { .. }) => "its certificate has expired",
         rustls::Error::InvalidCertificate(_) => "its certificate is invalid",
-        rustls::Error::InvalidMessage(_) => "it does not use TLS; it may need http://",
+        rustls::Error::InvalidMessage(_) => &format!("it does not use TLS; it may need {other_scheme}"),
         _ => "the TLS handshake failed",
-    }
+    };
+    cause.to_owned()
 }
 
 /// Maximum time from the start of a request to the end of its answer.
-const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
+pub(super) const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 /// Maximum pause that a receiver can ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 /// Maximum bytes that are read of the body of an answer.
@@ -200,11 +214,21 @@ const ANSWER_HEAD_BYTES_MAX: usize = 32 << 10;
 const HEADERS_MAX: usize = 20;
 const OWN_HEADERS: [&str; 6] =
     ["connection", "content-encoding", "content-length", "content-type", "expect", "transfer-encoding"];
+pub(super) const INVALID_CA: &str = "ca: it has no valid certificate as PEM";
 const UNKNOWN_HOST: &str = "the name of its host is unknown";
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_busy_receiver_gets_its_usual_pause_unless_it_names_one() {
+        for (status, header, seconds) in [(429, "x", 30), (429, "retry-after", 2), (503, "x", 0)] {
+            let response = Response::builder().status(status).header(header, "2").body(Body::builder().data(""));
+            let verdict = read(response.unwrap(), Duration::from_secs(30)).verdict;
+            assert_eq!(verdict, Verdict::Failed(Duration::from_secs(seconds)), "{status} {header}");
+        }
+    }
 
     #[test]
     fn retry_after_has_seconds_or_a_date_and_a_limit() {

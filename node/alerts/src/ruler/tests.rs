@@ -280,23 +280,6 @@ async fn lines_and_templates_are_read_within_the_selector_and_lines_only_once() 
     assert!(!String::from_utf8(state).unwrap().contains("a line"), "lines never reach a disk");
 }
 
-#[test]
-fn a_series_leads_back_to_its_lines() {
-    for (expr, expected) in [
-        ("5 < sum by (host, zone) (rate({a=`b`}[1m]))", r#"{a="b"} | host="h" | zone="""#),
-        ("rate({host=`h`} |= `x` [1m]) / rate({host=`h`}[1m])", r#"{host="h"} |= "x""#),
-        ("rate({a=`b`}[1m]) * on () group_right (host) rate({c=`d`}[1m])", r#"{c="d"}"#),
-        ("rate({a=`b`}[1m]) or rate({c=`d`}[1m])", r#"{a="b"} | host="h"; {c="d"} | host="h""#),
-        ("label_replace(rate({a=`b`}[1m]), `host`, `$1`, `a`, `(.*)`)", r#"{a="b"}"#),
-        ("max_over_time({a=`b`} | json | unwrap ms [1m]) by (host)", r#"{a="b"} | json | ms!="" | host="h""#),
-        ("vector(1)", ""),
-    ] {
-        let group = Group::parse(format!("{{name: g, rules: [{{alert: A, expr: '{expr}'}}]}}").as_bytes()).unwrap();
-        let searches = lines::searches(&group.rules[0], &pairs(&[("host", "h")]), time(0));
-        assert_eq!(Vec::from_iter(searches.iter().map(|(log, _)| log.to_string())).join("; "), expected);
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn samples_wait_briefly_for_complete_answers_and_none_is_missing() {
     let world = World::new(&[("a", "Xx"), ("b", "!")]);

@@ -17,6 +17,10 @@ open_enum! {
         Ntfy = "ntfy",
         /// Prometheus' remote write, for the samples of recording rules.
         RemoteWrite = "remote_write",
+        /// E-mail through an SMTP server.
+        Email = "email",
+        /// PagerDuty's Events API v2.
+        PagerDuty = "pagerduty",
     }
 }
 
@@ -28,7 +32,7 @@ pub struct NewReceiver {
     pub name: String,
     /// The format.
     pub kind: Kind,
-    /// The address, perhaps with a user and a password.
+    /// The address, perhaps with a user and a password. For PagerDuty, it may be empty.
     pub url: String,
     /// Whether the path of `url` is complete, even if it is not the usual one of its kind.
     pub exact_url: bool,
@@ -42,6 +46,15 @@ pub struct NewReceiver {
     pub matchers: Option<String>,
     /// The time after which a message is repeated while its alerts fire, such as `4h`.
     pub repeat: Option<String>,
+    /// The recipients of e-mails. Like the next two, it is left out unless it is set, because older releases refuse it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub to: Vec<String>,
+    /// The sender of e-mails. The default is the user of `url`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// The integration key for PagerDuty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub routing_key: Option<String>,
 }
 
 /// A receiver without its secrets. `GET` on [`PATH`] answers with a list of these.
@@ -54,6 +67,9 @@ pub struct ListedReceiver {
     pub kind: Kind,
     /// The scheme, the host and the port. `None` for Slack and ntfy.
     pub origin: Option<String>,
+    /// See [`NewReceiver::to`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub to: Vec<String>,
     /// See [`NewReceiver::tenants`].
     pub tenants: Vec<String>,
     /// See [`NewReceiver::matchers`].
@@ -106,6 +122,19 @@ pub struct ReceiverState {
     pub failures: Vec<Failure>,
 }
 
+/// The receivers that get the alerts of a rule. A `POST` of a group to [`DELIVERY_PATH`] answers with one of these for
+/// each alerting rule.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(default)]
+pub struct Recipients {
+    /// The name of the rule.
+    pub rule: String,
+    /// The names of the receivers that get all its alerts.
+    pub certain: Vec<String>,
+    /// The names of those whose matchers test a label that comes from the logs or from a template.
+    pub possible: Vec<String>,
+}
+
 /// The result of a trial. [`TRIAL_PATH`] answers with a list of these.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
@@ -124,7 +153,7 @@ pub struct Trial {
 
 /// The route that lists, adds and removes receivers.
 pub const PATH: &str = "/logmesh/v1/alerts/receivers";
-/// The route that answers with the [`Delivery`].
+/// The route that answers with the [`Delivery`], or with the [`Recipients`] of a group.
 pub const DELIVERY_PATH: &str = "/logmesh/v1/alerts/delivery";
 /// The route that sends a trial to one receiver or to all.
 pub const TRIAL_PATH: &str = "/logmesh/v1/alerts/trial";
