@@ -69,6 +69,12 @@ fn a_search_becomes_an_alert_that_reaches_a_webhook() {
 }
 
 #[test]
+fn a_rule_gets_labels_and_is_edited_without_losing_anything() {
+    let _turn = Weight::Alone.turn();
+    run_script("editing", &mut Mesh::start(1, &[]));
+}
+
+#[test]
 fn an_experiment_is_judged_and_drift_is_shown() {
     let _turn = Weight::Alone.turn();
     run_script("models", &mut Mesh::start(2, &[]));

@@ -66,6 +66,28 @@ export interface Receiver {
   failures?: { node: string; reason: string }[];
 }
 
+/** The names of the receivers that get the alerts of a rule, and of those that get them only with certain labels. */
+export interface Reached {
+  certain: string[];
+  possible: string[];
+}
+
+/** A group as it was written. It can have further fields, and so can its rules. */
+export interface GroupSpec {
+  interval?: string;
+  labels?: Labels;
+  rules: RuleSpec[];
+}
+
+export interface RuleSpec {
+  alert?: string;
+  record?: string;
+  expr: string;
+  for?: string;
+  labels?: Labels;
+  annotations?: Labels;
+}
+
 /** A change of the state of an alert. */
 export interface Change {
   time: string;
@@ -141,6 +163,33 @@ export const tryGroup = (yaml: string, since: string, signal: AbortSignal): Prom
 /** Fails with status 412 if the group exists and may not be replaced. */
 export const saveGroup = (namespace: string, yaml: string, mayReplace: boolean): Promise<Response> =>
   request(pathOf(namespace), {}, { ...post(yaml, "yaml"), headers: mayReplace ? {} : { "If-None-Match": "*" } });
+
+/** Returns the receivers for the first rule of a group. */
+export const readReached = async (group: string, signal: AbortSignal): Promise<Reached> =>
+  (await (await request("logmesh/v1/alerts/delivery", {}, { ...post(group, "yaml"), signal })).json())[0];
+
+export async function readGroup(namespace: string, name: string): Promise<{ group: GroupSpec; version: string }> {
+  const answer = await request(pathOf(namespace, name), { format: "json" }, { cache: "no-store" });
+  return { version: versionOf(answer), group: await answer.json() };
+}
+
+/** Returns the new version. Fails with status 412 unless the saved group still has this one. */
+export const replaceGroup = async (namespace: string, group: GroupSpec, version: string): Promise<string> =>
+  versionOf(await request(pathOf(namespace), {}, { ...post(textOf(group), "yaml"), headers: { "If-Match": version } }));
+
+/** Returns the tag of a group, without what a proxy has added. */
+function versionOf({ headers }: Response): string {
+  const hash = headers.get("ETag")?.match(/[\da-f]{16,}/);
+  if (!hash) throw new Error("the node has sent no version of the rule; it may run an older release");
+  return `"${hash[0]}"`;
+}
+
+/** Characters that YAML does not allow as they are, or reads as the end of a line. */
+export const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\ufeff\ufffe\uffff]/gu;
+
+/** Writes a value as JSON that is also valid YAML. */
+export const textOf = (value: unknown): string =>
+  JSON.stringify(value).replace(UNPRINTABLE, letter => `\\u${letter.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
 export const removeRule = async ({ group, name, namesake }: Rule): Promise<Response> =>
   request(pathOf(group.file, group.name), { rule: name, namesake }, { method: "DELETE" });

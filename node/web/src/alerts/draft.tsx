@@ -18,10 +18,11 @@ import { rangeOf } from "../time";
 import { copy, say } from "../toast";
 import { write } from "../units";
 import { translate } from "../words";
-import { isAddressable, readReceivers, saveGroup } from "./api";
-import { cut, lengths, Problem, Select, usePolled } from "./parts";
+import { isAddressable, saveGroup } from "./api";
+import { LabelFields, pairsOf } from "./labels";
+import { cut, lengths, Problem, Select } from "./parts";
 import { Preview } from "./preview";
-import { Delivery } from "./receivers";
+import { Recipients } from "./receivers";
 import {
   CONDITIONS,
   type Draft,
@@ -72,6 +73,7 @@ function draftOf({ query: within, tab, question: asked }: Place, query: string, 
     threshold: question.measure === "count" && !isMetric ? "0" : "",
     window: 5 * 60e3,
     hold: 0,
+    labels: pairsOf(),
   };
 }
 
@@ -87,7 +89,6 @@ function Form({ first, close }: { first: Draft; close: () => void }): VNode {
   const change = (to: Partial<Draft>) => setChosen(before => ({ ...before, ...to }));
   const draft = complete(chosen);
   const group = groupOf(draft);
-  const receivers = usePolled(readReceivers, 3000, null).data;
   const { save, isSaving, isTaken, error } = useSaving(draft.name, close);
   const submit = (event: Event) => {
     event.preventDefault();
@@ -111,12 +112,13 @@ function Form({ first, close }: { first: Draft; close: () => void }): VNode {
           onInput={event => change({ name: event.currentTarget.value })}
         />
         <Terms draft={draft} change={change} />
+        <LabelFields pairs={draft.labels} change={labels => change({ labels })} />
       </div>
-      <Preview group={groupOf({ ...draft, name: "Preview", words: "" })} />
+      <Preview group={groupOf({ ...draft, name: "Preview", words: "", labels: [] })} />
       {group && <Yaml text={fileOf(group)} />}
-      {receivers && <Delivery receivers={receivers} />}
+      <Recipients group={groupOf({ ...draft, name: draft.name || "Unnamed" })} />
       <Problem
-        text={isTaken ? `a rule with the name “${draft.name}” exists; choose another name, or replace it` : error}
+        text={isTaken ? `a rule was saved under the name “${draft.name}”; choose another name, or replace it` : error}
       />
       <form id="draft" class="line last" onSubmit={submit}>
         {isTaken && (

@@ -1,4 +1,4 @@
-// Says when alerts would reach no person, and what to do about it.
+// Says which receivers get alerts, and what to do if they would reach no person.
 
 import type { VNode } from "preact";
 import { visible } from "../format";
@@ -7,9 +7,45 @@ import { HOME } from "../send";
 import { may } from "../session";
 import { Command, shellWord } from "../shell";
 import { sentence } from "../translation";
-import type { Receiver } from "./api";
+import { type Reached, readReached, readReceivers, type Receiver } from "./api";
+import { usePolled } from "./parts";
 
 const takesAlerts = ({ kind }: Receiver): boolean => kind !== "remote_write";
+
+const PAUSE = 3000;
+/** Milliseconds without a change of the rule, after which the node is asked. */
+const QUIET = 200;
+
+/** Names the receivers of the only rule of a group, which is none while the rule is incomplete. */
+export function Recipients({ group }: { group: string | null }): VNode {
+  const receivers = usePolled(readReceivers, PAUSE, null).data;
+  const read = async (signal: AbortSignal) => {
+    await new Promise(resolve => setTimeout(resolve, QUIET));
+    return group ? { group, ...(await readReached(group, signal)) } : null;
+  };
+  const { data: reached, error } = usePolled(read, PAUSE, group);
+  const isCurrent = reached?.group === group;
+  return (
+    <>
+      <p class="recipients" role="status" hidden={!receivers?.some(takesAlerts)}>
+        {reached && isCurrent ? <Names {...reached} /> : group && !error && <span class="dim">Looking for receivers…</span>}
+      </p>
+      {receivers && <Delivery receivers={receivers} />}
+    </>
+  );
+}
+
+function Names({ certain, possible }: Reached): VNode {
+  if (!certain.length && !possible.length)
+    return <b class="lacking">No receiver gets this alert: none takes its severity and labels.</b>;
+  const list = (names: string[]) => <b>{visible(names.join(", "))}</b>;
+  return (
+    <>
+      {certain.length > 0 && <>The alert goes to {list(certain)}. </>}
+      {possible.length > 0 && <>Only alerts with matching labels go to {list(possible)}.</>}
+    </>
+  );
+}
 
 export function Delivery({ receivers }: { receivers: Receiver[] }): VNode | null {
   const failing = receivers.filter(({ failing }) => failing);
@@ -27,7 +63,7 @@ export function Delivery({ receivers }: { receivers: Receiver[] }): VNode | null
             {may("admin") ? "Add one:" : "Ask an administrator to add one:"}
           </p>
           <Command text={`logmesh alerts receiver add team --webhook URL${of}${node}`}>
-            or with --slack, --ntfy or --alertmanager.
+            or with --email, --pagerduty, --slack, --ntfy or --alertmanager.
           </Command>
         </>
       )}

@@ -7,6 +7,8 @@ import { type Measure, MEASURES, needsNumbers, type Question } from "../question
 import { writeLength } from "../time";
 import { scaleOfQuery } from "../typed";
 import { BYTES, NUMBER, type Scale, scaleOf, write } from "../units";
+import { textOf, UNPRINTABLE } from "./api";
+import { areValid, filled, type Pair } from "./labels";
 
 /** The conditions that need no threshold, by the names that the annotation `logmesh_condition` gives them. */
 export const CONDITIONS = {
@@ -31,6 +33,7 @@ export interface Draft extends Pick<Question, "by" | "measure" | "of" | "unit"> 
   threshold: string;
   window: number;
   hold: number;
+  labels: Pair[];
 }
 
 /** The namespace of the rules that the page saves. Each has a group of its own, with the same name. */
@@ -70,11 +73,12 @@ export function subjectOf({ isMetric, measure, of }: Draft): string {
   return measure === "count" ? "the number of lines" : `the ${MEASURES[measure][0].toLowerCase()} of ${of}`;
 }
 
-/** Returns the group with the rule, in YAML. None while the threshold is wrong. */
+/** Returns the group with the rule, in YAML. None while the threshold or a label is wrong. */
 export function groupOf(draft: Draft): string | null {
   const { name, kind, window, hold, words } = draft;
   const threshold = isCondition(kind) ? 0 : thresholdOf(draft);
-  if (threshold === null) return null;
+  if (threshold === null || !areValid(draft.labels)) return null;
+  const labels = filled(draft.labels).map(([name, value]) => `\n      ${scalar(name)}: ${literal(value)}`);
   const test = isCondition(kind) ? "" : ` ${kind === "above" ? ">" : "<"} ${threshold}`;
   const lines = [
     `name: ${scalar(name)}`,
@@ -83,9 +87,10 @@ export function groupOf(draft: Draft): string | null {
     `  - alert: ${scalar(name)}`,
     `    expr: ${scalar(valuesOf(draft) + test)}`,
     hold > 0 && `    for: ${writeLength(hold)}`,
+    labels.length > 0 && `    labels:${labels.join("")}`,
     "    annotations:",
     isCondition(kind) ? `      logmesh_condition: ${kind}` : `      summary: ${scalar(summaryOf(draft, threshold))}`,
-    words && `      search: ${scalar(words.replaceAll("{{", '{{"{{"}}'))}`,
+    words && `      search: ${literal(words)}`,
   ];
   return lines.filter(Boolean).join("\n") + "\n";
 }
@@ -107,16 +112,13 @@ function summaryOf(draft: Draft, threshold: number): string {
   return `T${subjectOf(draft).slice(1)}${within} is ${value}, ${draft.kind} ${limit}`;
 }
 
-/** Characters that YAML does not allow as they are, or reads as the end of a line. */
-const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\ufeff\ufffe\uffff]/gu;
+/** Writes the template that prints a text. */
+const literal = (text: string): string => scalar(text.replaceAll("{{", '{{"{{"}}'));
 
 /** Writes a text as a value of YAML, on one line. */
 function scalar(typed: string): string {
   const text = typed.replace(/\p{Cs}/gu, "\ufffd");
   if (/^[a-z][\w -]*\w$/i.test(text) && !/^(true|false|yes|no|on|off|null|nan|inf|infinity)$/i.test(text)) return text;
   if (text.search(UNPRINTABLE) < 0) return `'${text.replaceAll("'", "''")}'`;
-  return JSON.stringify(text).replace(
-    UNPRINTABLE,
-    letter => `\\u${letter.charCodeAt(0).toString(16).padStart(4, "0")}`,
-  );
+  return textOf(text);
 }

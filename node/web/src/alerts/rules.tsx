@@ -7,6 +7,7 @@ import { placeOf } from "../search";
 import { mayTry } from "../session";
 import { Link } from "./active";
 import { isAboutMesh, removeRule, type Rule } from "./api";
+import { editRule } from "./edit";
 import { act, ago, Badge, cut, Pairs, Rows } from "./parts";
 import { NAMESPACE } from "./rule";
 import { SilenceButton } from "./silences";
@@ -139,6 +140,11 @@ function Details({ rule, showHistory }: { rule: Rule; showHistory: (name: string
             </button>
             <SilenceButton labels={{ alertname: name }} name="this rule" />
           </>
+        )}
+        {mayTry("alert") && !isAboutMesh(rule) && (
+          <button type="button" class="btn" onClick={() => editRule(rule)}>
+            Edit
+          </button>
         )}
         {mayTry("alert") && !isAboutMesh(rule) && (
           <button

@@ -6,6 +6,7 @@ import { count, plural, visible } from "../format";
 import { mayTry } from "../session";
 import { ActiveAlerts, alertsOf } from "./active";
 import { isAboutMesh, readReceivers, readRules, readSilences, type Receiver, type Rule, type Silence } from "./api";
+import { EditDialog } from "./edit";
 import { History } from "./history";
 import { changes, failure, Problem, usePolled } from "./parts";
 import { Delivery } from "./receivers";
@@ -32,6 +33,7 @@ export function Alerts(): VNode {
       {rules && <Lists rules={rules} silences={silences.data} />}
       <Problem text={failure.value} />
       <SilenceDialog />
+      <EditDialog />
     </main>
   );
 }

@@ -1,0 +1,215 @@
+// The dialog that edits a saved rule, wherever it was made.
+
+import { signal } from "@preact/signals";
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { Dialog } from "../dialog";
+import { plural } from "../format";
+import { hasStatus } from "../send";
+import { say } from "../toast";
+import { scaleOfQuery } from "../typed";
+import { write } from "../units";
+import { type Rule, textOf } from "./api";
+import { applied, changed, type Edit, editOf, NUMBER, OPERATORS, readSaved, type Saved, saveEdit } from "./change";
+import { areValid, LabelFields, PairRows } from "./labels";
+import { changes, cut, failure, Problem, refresh, Select } from "./parts";
+import { Preview } from "./preview";
+import { Recipients } from "./receivers";
+import { NAMESPACE } from "./rule";
+
+interface Opened {
+  rule: Rule;
+  saved: Saved;
+}
+
+/** None while the dialog is closed. */
+const opened = signal<Opened | null>(null);
+const GONE = "someone has removed or renamed this rule";
+
+/** Opens the dialog with the rule as it is saved now. */
+export async function editRule(rule: Rule): Promise<void> {
+  try {
+    const saved = await readSaved(rule);
+    failure.value = saved.at < 0 ? GONE : "";
+    if (saved.at >= 0) opened.value = { rule, saved };
+  } catch (error) {
+    failure.value = reasonOf(error);
+  }
+}
+
+/** The node names the position of a mistake in a text that the person has not written. */
+const reasonOf = (error: unknown): string =>
+  hasStatus(error, 404) ? GONE : (error as Error).message.replace(/^line \d+, column \d+: /gm, "");
+
+/** Milliseconds in which a change through another node reaches this one. A guess. */
+const SPREAD = 3000;
+
+/** Two nodes can each accept an edit at the same moment. Tells if this one may have lost. */
+async function checkLater(rule: Rule, version: string): Promise<void> {
+  const own = changes.value;
+  await new Promise(resolve => setTimeout(resolve, SPREAD));
+  const now = await readSaved(rule).catch(() => null);
+  if (now && now.version !== version && changes.value === own)
+    failure.value = `someone has changed the group of ${cut(rule.name)} at the same time as you; check that it has your edit`;
+}
+
+export const EditDialog = (): VNode | null =>
+  opened.value && (
+    <Dialog title="Edit the rule" class="draft edit" onClose={() => (opened.value = null)}>
+      {close => <Form key={opened.value!.saved.version} {...opened.value!} close={close} />}
+    </Dialog>
+  );
+
+function Form({ rule, saved, close }: Opened & { close: () => void }): VNode {
+  const first = editOf(saved);
+  const [edit, setEdit] = useState(first);
+  const change = (to: Partial<Edit>) => setEdit(before => changed(before, to));
+  const [{ isSaving, theirs, error }, setState] = useState<{ isSaving?: boolean; theirs?: Saved; error?: string }>({});
+  const save = async (base: Saved) => {
+    setState({ isSaving: true });
+    try {
+      const result = await saveEdit(rule, base, first, edit);
+      if (typeof result !== "string") return setState(result.at < 0 ? { error: GONE } : { theirs: result });
+      close();
+      say("The rule is saved");
+      refresh();
+      void checkLater(rule, result);
+    } catch (error) {
+      setState({ error: reasonOf(error) });
+    }
+  };
+  const submit = (event: Event) => {
+    event.preventDefault();
+    void save(saved);
+  };
+  const isAlert = rule.type === "alerting";
+  const isValid = areValid(edit.labels) && areValid(edit.annotations) && (!edit.test || NUMBER.test(edit.test[1]));
+  const group = applied(saved, first, edit);
+  const alone = isValid ? textOf({ ...group, rules: [group.rules[saved.at]] }) : null;
+  return (
+    <>
+      <Fields {...{ edit, change, saved, isAlert }} />
+      <Origin rule={rule} />
+      {isAlert && !rule.group.selector && <Preview group={alone} />}
+      {isAlert && <Recipients group={alone} />}
+      <Problem text={theirs ? "someone has changed this rule meanwhile, so yours is not saved. Theirs is:" : error} />
+      {theirs && <Theirs saved={theirs} />}
+      <form id="draft" class="line last" onSubmit={submit}>
+        {theirs && (
+          <>
+            <button type="button" class="btn box" onClick={() => (opened.value = { rule, saved: theirs })}>
+              Edit theirs
+            </button>
+            <button type="button" class="btn box" disabled={!isValid} onClick={() => save(theirs)}>
+              Replace it with mine
+            </button>
+          </>
+        )}
+        <button type="submit" class="btn go" disabled={isSaving || !!theirs}>
+          Save the rule
+        </button>
+      </form>
+    </>
+  );
+}
+
+interface FieldsProps {
+  edit: Edit;
+  change: (to: Partial<Edit>) => void;
+}
+
+function Fields({ edit, change, saved, isAlert }: FieldsProps & { saved: Saved; isAlert: boolean }): VNode {
+  const field = (name: "name" | "query" | "hold" | "interval") => ({
+    id: `rule-${name}`,
+    form: "draft",
+    autocomplete: "off",
+    value: edit[name],
+    onInput: ({ currentTarget }: { currentTarget: { value: string } }) => change({ [name]: currentTarget.value }),
+  });
+  const { rules, labels } = saved.group;
+  return (
+    <div class="terms">
+      <label for="rule-name">Name</label>
+      <input {...field("name")} required autofocus />
+      <label for="rule-query">Query</label>
+      <textarea {...field("query")} required rows={2} dir="ltr" spellcheck={false} />
+      {edit.test && <Test {...{ edit, change }} />}
+      {isAlert && (
+        <>
+          <label for="rule-hold">Fire after</label>
+          <div class="line">
+            <input {...field("hold")} class="threshold" placeholder="0s" />
+            <span class="dim">How long the condition must last, such as 5m.</span>
+          </div>
+        </>
+      )}
+      <label for="rule-interval">Every</label>
+      <div class="line">
+        <input {...field("interval")} class="threshold" placeholder="1m" />
+        <span class="dim">
+          The time between evaluations{rules.length > 1 && `, also of ${plural(rules.length - 1, "other rule")}`}.
+        </span>
+      </div>
+      <LabelFields pairs={edit.labels} change={labels => change({ labels })} inherited={labels?.severity} />
+      {isAlert && (
+        <>
+          <span>Annotations</span>
+          <PairRows noun="annotation" pairs={edit.annotations} change={annotations => change({ annotations })} />
+        </>
+      )}
+    </div>
+  );
+}
+
+function Test({ edit: { query, test }, change }: FieldsProps): VNode {
+  const [operator, threshold] = test!;
+  const [isNumber, scale] = [NUMBER.test(threshold), scaleOfQuery(query)];
+  return (
+    <>
+      <span>When</span>
+      <div class="line">
+        <Select
+          name="Condition"
+          value={operator}
+          options={Object.entries(OPERATORS).map(([sign, words]) => [sign, `the value is ${words}`] as const)}
+          choose={sign => change({ test: [sign, threshold] })}
+        />
+        <input
+          ref={input => input?.setCustomValidity(isNumber ? "" : "Type a number without a unit")}
+          class="threshold"
+          form="draft"
+          aria-label="Threshold"
+          aria-invalid={!isNumber}
+          autocomplete="off"
+          value={threshold}
+          onInput={event => change({ test: [operator, event.currentTarget.value.trim()] })}
+        />
+        {isNumber && scale.units[0][1] && <span class="dim">That is {write(+threshold, scale)}.</span>}
+      </div>
+    </>
+  );
+}
+
+const Origin = ({ rule: { group } }: { rule: Rule }): VNode => (
+  <p class="dim hint origin">
+    Labels and annotations can have templates.{" "}
+    {group.selector && `The rule keeps reading only the streams ${cut(group.selector)}. `}
+    {![NAMESPACE, "quick"].includes(group.file) &&
+      `If the group ${cut(group.file)} / ${cut(group.name)} comes from a file, loading it again undoes this change.`}
+  </p>
+);
+
+function Theirs({ saved }: { saved: Saved }): VNode {
+  const { query, test, hold, interval, labels, annotations } = editOf(saved);
+  const pairs = [["for", hold], ["every", interval], ...labels, ...annotations].filter(([, text]) => text);
+  const lines = [[query, ...(test ?? [])].join(" "), ...pairs.map(pair => pair.join(": "))];
+  return (
+    <section class="yaml" aria-label="Their rule">
+      <pre class="mono" dir="ltr" tabIndex={0}>
+        {lines.map(line => (
+          <span>{cut(line, 10_000)}</span>
+        ))}
+      </pre>
+    </section>
+  );
+}
