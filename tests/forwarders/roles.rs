@@ -109,9 +109,9 @@ fn a_host_that_enrols_as_soon_as_it_has_left_keeps_its_name() {
     let mut web = accepting(mesh.plan("web")).start();
     web.wait_ready();
     assert_eq!(web.client().post("/logmesh/v1/leave", &[], b"").unwrap().status, 200);
-    eventually(LONG_TIMEOUT, "it has left", || {
-        (web.client().json("/logmesh/v1/status")["state"] == "left").then_some(())
-    });
+    // The news takes only milliseconds, so the test asks without pauses.
+    let has_left = |_| web.client().json("/logmesh/v1/status")["state"] == "left";
+    eventually(LONG_TIMEOUT, "it has left", || (0..100).any(has_left).then_some(()));
     let body = json!({ "host": "web", "nonce": "0123456789abcdef" }).to_string();
     let secret = key.split('.').next().unwrap();
     let reply = member.with_token(secret).post("/logmesh/v1/forward/enrol", &[], body.as_bytes()).unwrap();
