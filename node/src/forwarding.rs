@@ -53,6 +53,8 @@ struct Progress {
     status: hosts::Forwarding,
     /// The reason for recently refused records. It can quote them.
     refusal: Option<String>,
+    /// The time before which all stored batches are counted.
+    counted_until: Option<Instant>,
     /// The time before which all stored batches have reached a member.
     sent_until: Option<Instant>,
     /// The time before which all stored batches are confirmed.
@@ -138,6 +140,13 @@ impl Forwarding {
         }
     }
 
+    /// Waits until the job has counted all batches that are stored now, so that the status includes them.
+    pub(crate) async fn wait_for_count(&self) {
+        let (stored, mut progress) = (Some(Instant::now()), self.progress.subscribe());
+        self.on_stored();
+        _ = timeout(COUNT_WAIT, progress.wait_for(|now| stored < now.counted_until)).await;
+    }
+
     /// Returns the state of the delivery. Only a reader of all tenants gets its volume, and the reason for refusals.
     pub(crate) fn status(&self, reads_all: bool) -> hosts::Forwarding {
         let progress = self.progress.borrow();
@@ -194,6 +203,8 @@ impl Drop for Waiting<'_> {
 pub(crate) const COPIES_MAX: u8 = 3;
 /// How long a push waits for its copies on members.
 const COPIES_WAIT: Duration = Duration::from_secs(5);
+/// How long the status waits for the latest batches to be counted.
+const COUNT_WAIT: Duration = Duration::from_secs(2);
 /// How long after its start a forwarder without terms holds records back, so that rules can redact them.
 const RULES_WAIT: Duration = Duration::from_secs(5);
 /// Maximum time for which a stopping forwarder delivers.

@@ -42,6 +42,19 @@ fn host(mesh: &Mesh, name: &str) -> Value {
 }
 
 #[test]
+fn the_status_counts_each_acknowledged_push_at_once() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = members(1);
+    let web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
+    wait_delivery(&web, "it has enrolled", |delivery| delivery["member"].is_string());
+    mesh.nodes[0].kill9();
+    for pushes in 1..=5 {
+        push(&web, 1);
+        assert_eq!(web.client().json("/logmesh/v1/status")["forwarding"]["unconfirmed_batches"], pushes);
+    }
+}
+
+#[test]
 fn a_forwarder_enrols_over_tls_and_delivers_under_its_name() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());

@@ -237,6 +237,7 @@ impl Sender {
         self.parts.shared.progress.send_replace(Progress {
             status,
             refusal: recent(&self.refusal, REFUSAL_SHOWN_FOR),
+            counted_until: Some(now),
             sent_until: self.checkpoints.sent.advance(now, unsent),
             confirmed_until: self.checkpoints.confirmed.advance(now, unconfirmed),
         });

@@ -28,6 +28,9 @@ use crate::views;
 
 /// Returns the state as far as `grant` may see it, or `None` if the state machine has stopped.
 pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
+    if let Some(forwarding) = &app.forwarding {
+        forwarding.wait_for_count().await;
+    }
     let Overview { members, segments, repair: repair_status } = overview(app).await?;
     let expiry = app.mesh.ask(|replica, now| expiry(&replica.clock_status(now), &replica.retention_status())).await?;
     let deletion_count =
