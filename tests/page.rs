@@ -75,6 +75,12 @@ fn a_rule_gets_labels_and_is_edited_without_losing_anything() {
 }
 
 #[test]
+fn an_alert_on_a_quiet_service_fires_and_a_field_is_saved() {
+    let _turn = Weight::Alone.turn();
+    run_script("quiet", &mut Mesh::start(1, &[]));
+}
+
+#[test]
 fn an_experiment_is_judged_and_drift_is_shown() {
     let _turn = Weight::Alone.turn();
     run_script("models", &mut Mesh::start(2, &[]));

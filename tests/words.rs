@@ -4,6 +4,8 @@
 
 mod cases;
 mod habits;
+mod lasting;
+mod saved;
 mod terminal;
 
 use std::collections::BTreeSet;
@@ -184,6 +186,13 @@ fn names(client: &Client, query: &str) -> BTreeSet<&'static str> {
     entries
         .map(|entry| LINES.iter().find(|line| plain(entry[1].as_str().unwrap()) == plain(line.2)).unwrap().0)
         .collect()
+}
+
+/// Runs a command that must succeed, and returns all that it prints.
+fn run(client: &Client, arguments: &[&str]) -> String {
+    let (status, output, log) = run_logmesh(&[arguments, &["--node", &client.url("")]].concat());
+    assert!(status.success(), "{arguments:?}: {log}");
+    output + &log
 }
 
 fn ask(client: &Client, path: &str, params: &[(&str, &str)]) -> Value {

@@ -25,6 +25,7 @@ mod experiment;
 mod export;
 #[cfg(test)]
 mod fake_node;
+mod field;
 mod forget;
 mod generate;
 mod history;
@@ -94,6 +95,10 @@ enum Command {
     Top(top::Top),
     /// List the labels of streams, or the values of one
     Labels(labels::Labels),
+    /// Save, list and remove the fields that a regular expression finds in plain lines
+    ///
+    /// A saved field works in words, top lists, charts and alerts for all readers of the tenant, also on old logs.
+    Field(field::Field),
     /// Show in which fields two sets of log entries differ
     ///
     /// Compares the entries of a query with a baseline: by default, with those of the preceding time range of the same
@@ -217,6 +222,7 @@ impl Cli {
             Command::Tail(tail) => tail.run(),
             Command::Top(top) => top.run(),
             Command::Labels(labels) => labels.run(),
+            Command::Field(field) => field.run(),
             Command::Compare(compare) => compare.run(),
             Command::Baseline(baseline) => baseline.run(),
             Command::Experiment(experiment) => experiment.run(),

@@ -19,7 +19,7 @@ use super::node_names::NodeNames;
 use super::output::{Paint, human_count, stdout, warn};
 use super::query::ANSWER_TIMEOUT;
 use super::query::error::located;
-use super::words::{Searching, is_words};
+use super::words::{Searching, aloud, is_words};
 use super::{Exit, Failure};
 
 /// Prints new log entries of all nodes as they arrive.
@@ -132,7 +132,7 @@ impl Follow<'_> {
             return Ok(self.typed.to_owned());
         }
         let (client, range) = (&self.target.client(ANSWER_TIMEOUT)?, &[("since", show_duration(self.since))]);
-        Searching { client, tenant: self.tenant, range }.translate_aloud(self.typed)
+        aloud(Searching { client, tenant: self.tenant, range }.lasting(self.typed, "", &[])?)
     }
 
     fn connect(&self, client: &Client, logql: &str, start: i64, limit: u64) -> Result<WebSocket, ClientError> {

@@ -31,6 +31,9 @@ pub(super) struct Top {
     /// Read QUERY as words, even if it looks like LogQL
     #[arg(long)]
     words: bool,
+    /// Count paths that differ only in ids as one value, such as /orders/:id
+    #[arg(long)]
+    merge_ids: bool,
     #[command(flatten)]
     period: Period,
     /// Maximum number of values to print
@@ -74,7 +77,11 @@ impl Top {
         let searching = Searching { client: &client, tenant: self.tenant.as_deref(), range: &range };
         let field = &field_label(if self.field == "level" { DETECTED_LEVEL } else { &self.field });
         let waiting = Waiting::begin();
-        let reply = self.count(&client, &self.logql(&searching, field)?, field)?;
+        let mut logql = self.logql(&searching, field)?;
+        if self.merge_ids {
+            logql += &format!(r#" | label_format {field}="{{{{ mergeIds .{field} }}}}""#);
+        }
+        let reply = self.count(&client, &logql, field)?;
         waiting.end();
         let is_refused = self.strict && !reply.state.complete;
         if !is_refused {
@@ -109,7 +116,9 @@ impl Top {
             _ if field != label_of(&self.field) && field != DETECTED_LEVEL => {
                 searching.translate(&format!("{}:*", quote(&self.field)), &selected)
             }
-            Ok(Expr::Log(log)) if log.stages.iter().any(is_parser) => Ok(format!("{log} | {field}!=\"\"")),
+            Ok(Expr::Log(log)) if !self.is_words() && log.stages.iter().any(is_parser) => {
+                Ok(format!("{log} | {field}!=\"\""))
+            }
             // The node must know the key, because a line can have others with its label. `@user` would also select `user`.
             _ if field != self.field && field != DETECTED_LEVEL && !self.field.starts_with('@') => {
                 searching.translate(&format!("-{}:=\"\"", quote(&self.field)), &selected)
@@ -161,4 +170,5 @@ const EXAMPLES: &str = "\
 Examples:
   logmesh top client service_name:nginx           # the addresses with the most requests
   logmesh top path 'status:>=500' --since 1d      # the paths that fail
+  logmesh top path --merge-ids                    # /orders/123 and /orders/124 are one row
   logmesh top host '{app=\"web\"} |= \"timeout\"'";

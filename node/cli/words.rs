@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal, Write};
 
+use logmesh::api::matching::{self, Matching};
 use logmesh::api::words::{Translation, WHY_PATH, WORDS_PATH, Why};
 use logmesh_analysis::words::{is_bare_matcher, is_calculation, is_meant_as_logql};
 use logmesh_logql::parse;
@@ -33,10 +34,31 @@ pub(super) fn warn_of_arithmetic(typed: &str) {
     }
 }
 
+/// Warns if a selector or a field of a query has matched nothing lately, which suggests a typing mistake. With `is_whole`,
+/// a line must have passed all filters. Says nothing if the node refuses the question, as an older release does.
+pub(super) fn warn_unless_matching(client: &Client, tenant: Option<&str>, query: &str, is_whole: bool) {
+    let parameters = [("query", query), ("whole", if is_whole { "true" } else { "false" })];
+    let answer = get_when_ready(client, matching::PATH, &parameters, tenant).and_then(|it| it.accepted(client));
+    let Matching { message, .. } = answer.and_then(|answer| answer.json(client)).unwrap_or_default();
+    if !message.is_empty() {
+        warn(&printable(&message));
+    }
+}
+
 impl Searching<'_> {
     /// Returns the LogQL for words within the lines of a query. An empty query stands for all lines.
     pub(super) fn translate(&self, words: &str, within: &str) -> Result<String, Failure> {
-        let parameters = self.parameters(&[("words", words), ("query", within), ("force", "true")]);
+        self.ask(words, within, &[])
+    }
+
+    /// Like [`Searching::translate`], for a query that must also find the lines of other times, and extract `fields`.
+    pub(super) fn lasting(&self, words: &str, within: &str, fields: &[&str]) -> Result<String, Failure> {
+        self.ask(words, within, &[("lasting", "true"), ("fields", &fields.join(","))])
+    }
+
+    fn ask(&self, words: &str, within: &str, more: &[(&str, &str)]) -> Result<String, Failure> {
+        let asked = [&[("words", words), ("query", within), ("force", "true")], more].concat();
+        let parameters = self.parameters(&asked);
         let answer = get_when_ready(self.client, WORDS_PATH, &parameters, self.tenant)?;
         if answer.status == 404 {
             return Err(Failure::NotDone("this node's release cannot search for words; write LogQL".to_owned()));
@@ -49,11 +71,7 @@ impl Searching<'_> {
 
     /// Like [`Searching::translate`] for all lines, and shows the LogQL in a terminal.
     pub(super) fn translate_aloud(&self, words: &str) -> Result<String, Failure> {
-        let logql = self.translate(words, "")?;
-        if io::stderr().is_terminal() {
-            writeln!(stderr().with_colours(true), "{}", Paint::stderr().paint(Colour::Dim, &printable(&logql)))?;
-        }
-        Ok(logql)
+        aloud(self.translate(words, "")?)
     }
 
     /// Returns why words find nothing, and on further lines the searches that find something.
@@ -70,6 +88,14 @@ impl Searching<'_> {
     fn parameters<'p>(&'p self, more: &[(&'p str, &'p str)]) -> Vec<(&'p str, &'p str)> {
         self.range.iter().map(|(name, value)| (*name, value.as_str())).chain(more.iter().copied()).collect()
     }
+}
+
+/// Shows a translation in a terminal, and returns it.
+pub(super) fn aloud(logql: String) -> Result<String, Failure> {
+    if io::stderr().is_terminal() {
+        writeln!(stderr().with_colours(true), "{}", Paint::stderr().paint(Colour::Dim, &printable(&logql)))?;
+    }
+    Ok(logql)
 }
 
 #[cfg(test)]

@@ -32,6 +32,7 @@ mod retention;
 mod routes;
 mod ruler;
 mod rules;
+mod saved_fields;
 mod settings;
 mod silences;
 mod sorted_json;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use logmesh_alerts::{receivers, silences};
 use logmesh_protocol::policy::PolicyRow;
-use logmesh_query::{Masks, Texts, baselines};
+use logmesh_query::{Masks, Texts, baselines, saved_fields};
 use serde_json::Value;
 
 use crate::auth::TOKEN_ROWS;
@@ -70,10 +70,11 @@ fn is_in_change(texts: &Texts, json: &str) -> bool {
 }
 
 const HISTORY: &str = "history/";
-const KINDS: [(&str, &str); 10] = [
+const KINDS: &[(&str, &str)] = &[
     (baselines::PREFIX, "a baseline"),
     (views::PREFIX, "a view"),
     (silences::PREFIX, "a silence"),
+    (saved_fields::PREFIX, "a saved field"),
     (HISTORY, "an entry of `logmesh history`"),
     (rules::PREFIX, "a rule of `logmesh rules`"),
     (receivers::PREFIX, "a receiver"),

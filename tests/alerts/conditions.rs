@@ -36,7 +36,7 @@ fn a_test_shows_when_a_rule_would_have_fired() {
     let saved = succeed(&mesh.nodes[0], "alerts add Quick {app=\"shop\"} --above 4 --by host");
     assert!(saved.matches("warning").count() == 1 && saved.contains("warning: no receiver"), "{saved}");
     for (flags, words) in [
-        ("--silent hots --test", r#"no line of the last day matches {app="shop"} | hots!="""#),
+        ("--silent hots --test", "no line of the last 7 days in the selected streams has the field hots"),
         ("--above 1 --window 10s --print", "interval: '10s'"),
     ] {
         let shown = succeed(&mesh.nodes[0], &format!("alerts add Other {{app=\"shop\"}} {flags}"));

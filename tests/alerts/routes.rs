@@ -55,7 +55,7 @@ fn assert_states(clients: &[Client]) {
         );
         let rule = &mut group["rules"][0];
         assert!(nanos(&rule["lastEvaluation"].take()) >= nanos(&rule["alerts"][0]["activeAt"].take()));
-        assert!(rule["evaluationTime"].take().is_f64());
+        assert!(rule["evaluationTime"].take().is_f64() && rule["matching"].take()["state"].is_string());
         let alert = json!({
             "labels": { "alertname": "Always", "team": "007", "tier": "1" }, "annotations": { "summary": "it's 15\n\u{2028}" },
             "state": "firing", "activeAt": null, "value": "1.5e+01",
@@ -64,6 +64,7 @@ fn assert_states(clients: &[Client]) {
             "type": "alerting", "name": "Always", "query": "vector(15)\n  > 1\n", "labels": { "tier": "1" },
             "annotations": { "summary": "it's {{ $value }}\n\u{2028}" }, "duration": 0.0, "keepFiringFor": 90.0,
             "health": "ok", "lastError": "", "state": "firing", "alerts": [alert], "lastEvaluation": null, "evaluationTime": null,
+            "matching": null,
         });
         assert_eq!(*rule, expected);
         let failing = &group["rules"][1];

@@ -261,6 +261,8 @@ const WITHOUT_STORED_LOGS: &[&str] = &[
     "/export",
     "/export/hours",
     "/export/rows",
+    "/v1/fields",
+    "/matching",
     "/format_query",
     "/grafana",
     "/check",

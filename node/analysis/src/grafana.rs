@@ -2,14 +2,14 @@
 
 use logmesh_logql::{
     ERROR, ERROR_DETAILS, Expr, FormatValue, LabelFilter, LabelFormat, LabelPick, LineFilter, LineOp, LinePattern,
-    LogExpr, MatchOp, Matcher, MetricExpr, Phrase, Stage,
+    LogExpr, MatchOp, Matcher, MetricExpr, Phrase, RangeAggregation, Stage,
 };
 
 /// Returns the log queries in a query.
 pub fn logs_of(expr: &mut Expr) -> Vec<&mut LogExpr> {
     match expr {
         Expr::Log(log) => vec![log],
-        Expr::Metric(metric) => logs_of_metric(metric),
+        Expr::Metric(metric) => ranges_of(metric).into_iter().map(|range| &mut range.log).collect(),
     }
 }
 
@@ -21,14 +21,20 @@ pub fn loki_forms(log: &LogExpr) -> Vec<LogExpr> {
     forms
 }
 
-fn logs_of_metric(metric: &mut MetricExpr) -> Vec<&mut LogExpr> {
+/// Returns whether the longer of the [`loki_forms`] reads a field with this name from access logs.
+pub fn is_access_field(name: &str) -> bool {
+    ACCESS.contains(&format!("<{name}>"))
+}
+
+/// Returns the parts of a metric query that read lines.
+pub(crate) fn ranges_of(metric: &mut MetricExpr) -> Vec<&mut RangeAggregation> {
     match metric {
         MetricExpr::Literal(_) | MetricExpr::VectorOf(_) => Vec::new(),
-        MetricExpr::Range(range) => vec![&mut range.log],
-        MetricExpr::Vector(aggregation) => logs_of_metric(&mut aggregation.of),
-        MetricExpr::LabelReplace(replace) => logs_of_metric(&mut replace.of),
+        MetricExpr::Range(range) => vec![range],
+        MetricExpr::Vector(aggregation) => ranges_of(&mut aggregation.of),
+        MetricExpr::LabelReplace(replace) => ranges_of(&mut replace.of),
         MetricExpr::Binary(operation) => {
-            logs_of_metric(&mut operation.left).into_iter().chain(logs_of_metric(&mut operation.right)).collect()
+            ranges_of(&mut operation.left).into_iter().chain(ranges_of(&mut operation.right)).collect()
         }
     }
 }

@@ -3,8 +3,10 @@
 //!
 //! This crate must never do I/O, read a clock, or panic on input from clients or peers.
 
+pub mod capture;
 pub mod compare;
 pub mod editing;
 pub mod grafana;
 pub mod miner;
+pub mod needs;
 pub mod words;

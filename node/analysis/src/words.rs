@@ -12,7 +12,7 @@ use logmesh_logql::{CompareOp, LogExpr, Phrase, Quantity, label_of};
 use thiserror::Error;
 
 pub use kind::{is_bare_matcher, is_calculation, is_meant_as_logql};
-pub use translate::{all_streams, with_keys};
+pub use translate::{all_streams, with_keys, with_parsers};
 
 /// A search. A line must pass all clauses.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -163,10 +163,12 @@ impl Words {
         self.is_doubtful || (self.positives() > 0 && excluded.any(|clause| is_odd || clause.is_flag()))
     }
 
-    /// Also lets lines with the whole `text` pass, if it looks like `exit code -1`. They may yet arrive.
-    pub fn admit_pasted(&mut self, text: &str) {
-        let is_long = self.positives() >= 2;
-        for clause in self.clauses.iter_mut().filter(|clause| is_long && clause.excludes_text() && clause.is_flag()) {
+    /// Also lets lines with the whole `text` pass, if it looks like `exit code -1`. They may yet arrive. A search that
+    /// `is_lasting` does so whenever it [may be pasted](Words::may_be_pasted).
+    pub fn admit_pasted(&mut self, text: &str, is_lasting: bool) {
+        let (is_long, is_open) = (self.positives() >= 2, is_lasting && self.may_be_pasted());
+        let is_doubtful = |clause: &Clause| clause.excludes_text() && (is_open || (is_long && clause.is_flag()));
+        for clause in self.clauses.iter_mut().filter(|clause| is_doubtful(clause)) {
             clause.node = Node::Any(vec![clause.node.clone(), Node::phrase(text)]);
         }
     }
@@ -179,6 +181,18 @@ impl Words {
     /// always in the line or its metadata, so that a line filter can look for it first.
     pub fn query(&self, within: &LogExpr, is_in_text: impl Fn(&str) -> bool) -> Result<LogExpr, WordsError> {
         translate::query(&self.clauses, within, &is_in_text)
+    }
+
+    /// Returns the search that also asks for the values of some fields as text, which lets the index skip blocks.
+    /// `is_in_text` tells whether the value of a field is always somewhere in the line or its metadata.
+    pub fn with_texts_of(&self, is_in_text: impl Fn(&str) -> bool) -> Self {
+        let texts = self.clauses.iter().filter_map(|clause| {
+            let Node::Term(Term { tests, .. }) = &clause.node else { return None };
+            let [test @ Test::Field(name, _)] = &tests[..] else { return None };
+            let text = test.as_text().filter(|_| is_in_text(name))?;
+            Some(Self::of(vec![Test::Text(format!("*{}*", text.trim_matches('*')))]).clauses)
+        });
+        Self::with(self.clauses.iter().cloned().chain(texts.flatten()).collect())
     }
 
     /// Returns the texts that the found lines may contain, in any case.

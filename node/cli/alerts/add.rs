@@ -11,11 +11,10 @@ use logmesh::config::{parse_duration, show_duration};
 use logmesh::read_rule_file;
 use logmesh_analysis::words::{field_label, quote};
 use logmesh_logql::{Expr, Stage, label_of, parse};
-use serde_json::{Value, json};
 
-use super::super::output::{printable, stdout, warn};
+use super::super::output::{printable, stdout};
 use super::super::query::ANSWER_TIMEOUT;
-use super::super::words::{Searching, is_words};
+use super::super::words::{Searching, aloud, is_words, warn_unless_matching};
 use super::super::{Exit, Failure};
 use super::place::{Place, Ruler};
 use super::test::Past;
@@ -129,10 +128,10 @@ impl Add {
 
     /// Returns the LogQL for the words, with the parsers that the fields of separate alerts need.
     fn translate(&self, searching: &Searching<'_>) -> Result<String, Failure> {
-        let query = searching.translate_aloud(&self.query)?;
+        let query = aloud(searching.lasting(&self.query, "", &[])?)?;
         let Ok(Expr::Log(mut log)) = parse(&query) else { return Ok(query) };
         for field in self.fields() {
-            let Ok(Expr::Log(other)) = parse(&searching.translate(&format!("{}:*", quote(field)), "")?) else {
+            let Ok(Expr::Log(other)) = parse(&searching.lasting(&format!("{}:*", quote(field)), "", &[])?) else {
                 continue;
             };
             for stage in other.stages.into_iter().filter(|stage| !stage.is_filter()) {
@@ -151,21 +150,11 @@ impl Add {
         list.split(',').map(str::trim).filter(|field| !field.is_empty())
     }
 
-    /// Warns if the rule has had nothing to watch, which suggests a typing mistake. Says nothing if the node cannot tell.
+    /// Warns if the rule has had nothing to watch. Only a rule about silence needs lines that have passed all its filters.
     fn warn_of_no_lines(&self, ruler: &Ruler, query: &str) {
-        let Ok(Expr::Log(mut log)) = parse(query) else { return };
         let labels = self.fields().filter(|_| self.silent.is_some());
-        let filters: String = labels.map(|field| format!(" | {}!=\"\"", label(field))).collect();
-        if self.silent.is_none() {
-            // The lines that the other rules wait for need not have occurred yet.
-            log.stages.clear();
-        }
-        let needed = format!("{log}{filters}");
-        let answer = ruler.get("/loki/api/v1/query_range", &[("query", &needed), ("since", "1d"), ("limit", "1")]);
-        let body = answer.ok().and_then(|answer| answer.json::<Value>(&ruler.client).ok());
-        if body.is_some_and(|body| body["data"]["result"] == json!([])) {
-            warn(&printable(&format!("no line of the last day matches {needed}; check the names and the tenant")));
-        }
+        let needed = labels.fold(query.to_owned(), |query, field| format!("{query}\n| {}!=\"\"", label(field)));
+        warn_unless_matching(&ruler.client, ruler.tenant.as_deref(), &needed, self.silent.is_some());
     }
 
     /// Returns the group, or its first mistake.

@@ -9,6 +9,7 @@ use clap::Args;
 use logmesh::api::alerts::groups::GroupSpec;
 use logmesh::{Namespaced, RuleError, RuleErrors, read_rule_file};
 
+use super::list::unmatched;
 use super::place::{Place, Ruler, path_of, undelivered};
 use crate::output::{counted, printable, stderr, stdout, warn};
 use crate::{Exit, Failure};
@@ -136,6 +137,9 @@ fn load(ruler: &Ruler, groups: &Groups, kept: &BTreeSet<&(String, String)>, prun
         Err(failure) if prunes => return Err(failure),
         Err(_) => {}
     }
+    let mut loaded = ruler.groups(&[("exclude_alerts", "true")]).unwrap_or_default();
+    loaded.retain(|group| groups.contains_key(&(group.file.clone(), group.name.clone())));
+    unmatched(&loaded).for_each(|sentence| warn(&sentence));
     ruler.delivery().iter().flat_map(undelivered).for_each(warn);
     Ok(())
 }

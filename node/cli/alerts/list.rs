@@ -8,6 +8,7 @@ use logmesh::api::alerts::groups::GROUPS_PATH;
 use logmesh::api::alerts::receivers::Delivery;
 use logmesh::api::alerts::silences::{self, Silence};
 use logmesh::api::alerts::states::{AlertStatus, GroupStatus, NEVER, RULES_PATH, RuleStatus};
+use logmesh::api::matching::MatchState;
 use logmesh_logql::parse_selector;
 use logmesh_protocol::record::Labels;
 
@@ -43,7 +44,8 @@ impl List {
         }
         let silences: Vec<Silence> = ruler.get(silences::PATH, &[])?.json(&ruler.client)?;
         let summary = summary(&groups, &delivery) + &silences.iter().map(show_silence).collect::<String>();
-        let sections = [rule_table(&groups), alert_table(&groups, &silences), errors(&groups), summary];
+        let sections =
+            [rule_table(&groups), alert_table(&groups, &silences), errors(&groups), doubts(&groups), summary];
         let sections: Vec<_> = sections.into_iter().filter(|section| !section.is_empty()).collect();
         write!(stdout(), "{}", sections.join("\n"))?;
         undelivered(&delivery).into_iter().for_each(warn);
@@ -76,6 +78,9 @@ fn rule_table(groups: &[GroupStatus]) -> String {
         let state = match (&*rule.health, &rule.alerting) {
             ("err", _) => "error".to_owned(),
             ("unknown", _) => "waiting".to_owned(),
+            (_, alerting) if is_unmatched(rule) && alerting.as_ref().is_none_or(|it| it.state == "inactive") => {
+                "unmatched".to_owned()
+            }
             (_, None) => "recording".to_owned(),
             (_, Some(alerting)) => alerting.state.clone(),
         };
@@ -117,6 +122,25 @@ fn errors(groups: &[GroupStatus]) -> String {
         printable(&format!("{} in {} fails: {}", rule.name, group.name, rule.last_error.replace('\n', " "))) + "\n"
     };
     rules(groups).filter(|(_, rule)| rule.health == "err").map(line).collect()
+}
+
+fn is_unmatched(rule: &RuleStatus) -> bool {
+    rule.matching.as_ref().is_some_and(|matching| matching.state == MatchState::Unmatched)
+}
+
+/// Returns a sentence for each rule that has had no lines to watch.
+pub(super) fn unmatched(groups: &[GroupStatus]) -> impl Iterator<Item = String> {
+    rules(groups).filter(|(_, rule)| is_unmatched(rule)).filter_map(|(group, rule)| {
+        Some(printable(&format!("{} in {} is unmatched: {}", rule.name, group.name, rule.matching.as_ref()?.message)))
+    })
+}
+
+fn doubts(groups: &[GroupStatus]) -> String {
+    let checks = rules(groups).filter_map(|(_, rule)| rule.matching.as_ref());
+    let unknown = Vec::from_iter(checks.filter(|matching| matching.state == MatchState::Unknown));
+    let rest =
+        unknown.first().map(|first| format!("{}: {}", counted(unknown.len(), "rule"), printable(&first.message)));
+    unmatched(groups).chain(rest).map(|sentence| sentence + "\n").collect()
 }
 
 fn summary(groups: &[GroupStatus], delivery: &Delivery) -> String {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use logmesh_analysis::grafana::{logs_of, loki_forms};
+use logmesh_analysis::grafana::{is_access_field, logs_of, loki_forms};
 use logmesh_api::words::Translation;
 use logmesh_logql::{LogExpr, QueryParams, Stage, parse_request, pretty};
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -26,7 +26,11 @@ impl QueryService {
             return Err(QueryError::invalid(format!("more than {LOGS_MAX} parts of the query have |*, !* or fields")));
         }
         for log in logs {
-            let (forms, expected) = (loki_forms(log), self.newest(scope, log, range, &names).await?);
+            let (mut forms, expected) = (loki_forms(log), self.newest(scope, log, range, &names).await?);
+            // Grafana keeps the form, and access logs may arrive later.
+            if names.iter().any(|name| is_access_field(name)) {
+                forms.reverse();
+            }
             let mut equal = None;
             for form in &forms {
                 if equal.is_none() && self.newest(scope, form, range, &names).await? == expected {

@@ -4,6 +4,7 @@
 pub mod archive;
 pub mod baselines;
 pub mod locked_out;
+pub mod saved_fields;
 
 mod admit;
 mod archived;
@@ -25,6 +26,7 @@ mod largest;
 mod line;
 mod local;
 mod mask;
+mod matching;
 mod older;
 mod overview;
 mod pacing;
@@ -58,6 +60,7 @@ pub use largest::Largest;
 pub use line::{Around, Line, time_of_address};
 pub use local::{CancelOnDrop, Local};
 pub use mask::{ALL_FIELDS, Deleted, Masks, Quoted, Texts, conceal, read_query};
+pub use matching::Watched;
 pub use overview::StreamSet;
 pub use pacing::{Awaited, Pacer};
 pub use service::{Cost, Evaluated, QueryService};

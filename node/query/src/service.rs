@@ -20,6 +20,7 @@ use super::coordinate::{Coordinator, ScanResults};
 use super::error::QueryError;
 use super::horizon::Horizon;
 use super::local::CancelOnDrop;
+use super::matching::Answers;
 use super::repeated::{Comparisons, KnownSlots, Unshared};
 use super::tenants::Scope;
 use super::wire::{Outcome, Work};
@@ -42,6 +43,7 @@ pub struct QueryService {
     pub(super) comparisons: Comparisons,
     pub(super) known_slots: KnownSlots,
     pub(super) unshared: Unshared,
+    pub(super) answers: Answers,
     horizon: Mutex<Arc<Horizon>>,
 }
 
@@ -94,6 +96,7 @@ impl QueryService {
             comparisons: Comparisons::default(),
             known_slots: KnownSlots::default(),
             unshared: Unshared::default(),
+            answers: Answers::default(),
             horizon: Mutex::default(),
         }
     }

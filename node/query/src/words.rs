@@ -5,7 +5,9 @@ mod why;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use logmesh_analysis::words::{Term, Test, Value, Words};
+use logmesh_analysis::capture::Capture;
+use logmesh_analysis::needs::needs_label;
+use logmesh_analysis::words::{Term, Test, Value, Words, with_parsers};
 use logmesh_api::words::Translation;
 use logmesh_logql::{LineFilter, LineOp, LinePattern, LogExpr, MatchOp, Matcher, QueryParams, Stage, Stream, label_of};
 use logmesh_protocol::query::Completeness;
@@ -16,6 +18,7 @@ use super::completeness::combine;
 use super::error::QueryError;
 use super::older::older_readers;
 use super::overview::StreamSet;
+use super::saved_fields::SavedFields;
 use super::service::QueryService;
 use super::tenants::Scope;
 
@@ -29,6 +32,14 @@ pub struct WordSearch<'a> {
     labels: Option<BTreeSet<String>>,
     /// Whether colour codes must be removed before the fields are read.
     removes_colours: bool,
+    /// Whether the query must also be right for other lines than those of `range`.
+    is_lasting: bool,
+    /// Whether no line shows what a name of the search means.
+    has_unknown_name: bool,
+    /// The fields that the client needs beside those of the words.
+    fields: Vec<String>,
+    /// The saved fields that the client may use.
+    saved: Vec<Capture>,
     notes: Vec<String>,
     /// The completeness of all queries so far.
     completeness: Completeness,
@@ -37,14 +48,41 @@ pub struct WordSearch<'a> {
 impl<'a> WordSearch<'a> {
     /// Returns a search within the lines of a query.
     pub fn new(service: &'a QueryService, scope: &'a Scope, within: LogExpr, range: TimeRange) -> Self {
-        let (labels, notes, completeness) = Default::default();
-        Self { service, scope, within, range, labels, removes_colours: false, notes, completeness }
+        let saved = SavedFields::of(&service.policies.table()).visible(&scope.tenants, scope.selector.as_deref());
+        Self {
+            service,
+            scope,
+            within,
+            range,
+            labels: None,
+            removes_colours: false,
+            is_lasting: false,
+            has_unknown_name: false,
+            fields: Vec::new(),
+            saved: saved.into_iter().map(|(_, capture)| capture).collect(),
+            notes: Vec::new(),
+            completeness: Completeness::default(),
+        }
+    }
+
+    /// Returns the search for a query that is kept, as in a rule. It takes no shortcut that holds only for the streams of
+    /// the range, so each name can be a label, metadata or a field. The lines of the range only add readings.
+    pub fn lasting(self) -> Self {
+        Self { is_lasting: true, ..self }
+    }
+
+    /// Returns the search whose query also extracts these fields, so that the caller can group by them.
+    pub fn with_fields(self, fields: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self { fields: fields.into_iter().map(Into::into).collect(), ..self }
     }
 
     /// Returns the query for a text.
     pub async fn translate(mut self, text: &str) -> Result<Translation, QueryError> {
+        if self.fields.len() > FIELDS_MAX {
+            return Err(QueryError::invalid(format!("a search can ask for at most {FIELDS_MAX} further fields")));
+        }
         let words = self.read(text).await?;
-        let query = self.query(&words)?;
+        let query = self.query_with(&words, &self.fields)?;
         self.notes.extend(words.notes.iter().map(|note| (*note).to_owned()));
         if query.stages.iter().any(Stage::is_addition) {
             self.notes.extend(self.about_older_nodes().map(str::to_owned));
@@ -53,17 +91,32 @@ impl<'a> WordSearch<'a> {
     }
 
     fn query(&self, words: &Words) -> Result<LogExpr, QueryError> {
+        self.query_with(words, &[])
+    }
+
+    fn query_with(&self, words: &Words, fields: &[String]) -> Result<LogExpr, QueryError> {
         let computes =
             |stage: &Stage| !matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(_) | Stage::Fields(_));
-        let is_in_text = |name: &str| {
-            let is_label = self.labels.as_ref().is_none_or(|labels| labels.contains(name));
-            !is_label && !name.starts_with(DETECTED_LEVEL) && !self.within.stages.iter().any(computes)
+        let is_stored = |name: &str| {
+            let labels = self.labels.as_ref().filter(|_| !self.is_lasting && !self.has_unknown_name);
+            let may_be_label = labels.is_none_or(|labels| labels.contains(name));
+            !may_be_label && !name.starts_with(DETECTED_LEVEL) && !self.within.stages.iter().any(computes)
         };
-        let mut query = words.query(&self.within, is_in_text).map_err(QueryError::invalid)?;
+        // The value of a saved field can be a part of a word.
+        let is_in_text = |name: &str| is_stored(name) && !self.is_saved(name);
+        let words = words.with_texts_of(|name| is_stored(name) && self.is_saved(name));
+        let mut query = with_parsers(words.query(&self.within, is_in_text).map_err(QueryError::invalid)?, fields);
+        for capture in &self.saved {
+            capture.add_to(&mut query, self.within.stages.len(), fields.contains(&capture.name));
+        }
         if self.removes_colours {
             remove_colours(&mut query);
         }
         Ok(query)
+    }
+
+    fn is_saved(&self, name: &str) -> bool {
+        self.saved.iter().any(|capture| capture.name == name)
     }
 
     /// Reads a text, and completes the readings of each term.
@@ -73,7 +126,7 @@ impl<'a> WordSearch<'a> {
             self.notes.push("lines contain this whole text, so it is searched as a phrase".to_owned());
             return Ok(Words::phrase(text));
         }
-        words.admit_pasted(text);
+        words.admit_pasted(text, self.is_lasting);
         let mut terms = words.terms_mut();
         terms.retain(|term| term.tests.iter().any(|test| test.value().is_some()));
         for term in terms.into_iter().take(TRIES_MAX) {
@@ -90,7 +143,8 @@ impl<'a> WordSearch<'a> {
         }
         let value = term.tests.iter().find_map(Test::value).cloned();
         let is_exact = matches!(value, Some(Value::Exact(_) | Value::Present)) && term.others.is_empty();
-        if is_exact || self.finds(&Words::of(term.tests.clone())).await? {
+        let is_saved = term.tests.iter().any(|test| matches!(test, Test::Field(name, _) if self.is_saved(name)));
+        if is_exact || is_saved || self.finds(&Words::of(term.tests.clone())).await? {
             return Ok(());
         }
         let mut found = Vec::new();
@@ -99,7 +153,8 @@ impl<'a> WordSearch<'a> {
             let query = self.trial(other, mark.map(|name| format!(r#"{name}_*"\s*:\s*\["#)))?;
             found.extend(self.has_line(query).await?.then(|| other.clone()));
         }
-        let mut is_known = self.finds(&Words::of(term.presence())).await?;
+        let is_set = |test: &Test| matches!(test, Test::Label(..)) || is_level(test);
+        let mut is_known = term.tests.iter().any(is_set) || self.finds(&Words::of(term.presence())).await?;
         // With its value, the search for a known field can skip blocks.
         let tests = if is_known { term.tests.clone() } else { term.presence() };
         if let Some(test @ Test::Field(key, _)) = tests.iter().find(|test| test.value().is_some())
@@ -113,7 +168,13 @@ impl<'a> WordSearch<'a> {
             is_known = self.add_cases(term).await?;
         }
         // Nothing tells yet which reading is meant.
-        let is_open = !is_known && found.is_empty() && matches!(value, Some(Value::Like(_)));
+        let is_unknown = !is_known && found.is_empty();
+        let is_open = is_unknown && matches!(value, Some(Value::Like(_)));
+        self.has_unknown_name |= is_unknown;
+        if is_unknown && self.is_lasting {
+            let cases = Vec::from_iter(term.tests.iter().flat_map(Test::other_cases));
+            term.tests.extend(cases);
+        }
         term.tests.extend(if is_open { term.others.clone() } else { found });
         Ok(())
     }
@@ -171,7 +232,8 @@ impl<'a> WordSearch<'a> {
         Ok(query)
     }
 
-    /// Converts the test of a field to one of a label, if all streams have this label.
+    /// Converts the test of a field to one of a label, if all streams have this label. Only the selector can promise this
+    /// for later streams.
     async fn convert_to_label(&mut self, test: &mut Test) -> Result<(), QueryError> {
         if self.labels.is_none() {
             self.labels = Some(self.list(None, None).await?);
@@ -179,9 +241,9 @@ impl<'a> WordSearch<'a> {
         let Test::Field(key, value) = &*test else { return Ok(()) };
         let name = &label_of(key);
         let lacking = Matcher { name: name.clone(), op: MatchOp::Equal, value: String::new() };
-        if self.labels.as_ref().is_some_and(|labels| labels.contains(name))
-            && self.list(Some(lacking), None).await?.is_empty()
-        {
+        let is_promised = self.within.selector.matchers.iter().any(|it| it.name == *name && needs_label(it));
+        let is_seen = !self.is_lasting && self.labels.as_ref().is_some_and(|labels| labels.contains(name));
+        if is_promised || (is_seen && self.list(Some(lacking), None).await?.is_empty()) {
             *test = Test::Label(name.clone(), value.clone());
         }
         Ok(())
@@ -224,6 +286,10 @@ impl<'a> WordSearch<'a> {
     }
 }
 
+fn is_level(test: &Test) -> bool {
+    matches!(test, Test::Field(name, _) if name == DETECTED_LEVEL)
+}
+
 /// Removes colour codes before the parser `fields`. The filters before it can still use the index.
 fn remove_colours(query: &mut LogExpr) {
     if let Some(at) = query.stages.iter().position(|stage| matches!(stage, Stage::Fields(_))) {
@@ -246,5 +312,7 @@ const PLAIN_NODES: &str = "some nodes run an older release that misses escaped w
 const WORDS_VERSION: u8 = 6;
 /// Maximum terms whose readings are tried, because each try is a query. Further terms have their likely readings.
 const TRIES_MAX: usize = 12;
+/// Maximum fields that a client can ask for beside those of the words.
+const FIELDS_MAX: usize = 16;
 /// Number of lines in which other spellings of a name are looked for.
 const SAMPLE_LINES: u32 = 8;

@@ -38,4 +38,4 @@ pub(super) use queries::{query, query_range};
 pub(super) use request::{COMPLETE, HOUR};
 pub(super) use search::search;
 pub(super) use volume::{index_stats, volume, volume_range};
-pub(super) use words::{for_grafana, why, words};
+pub(super) use words::{for_grafana, matching, why, words};

@@ -18,7 +18,7 @@ use super::access::{self, Access};
 use super::push::{elasticsearch, grpc, refusals};
 use super::{
     admin, audit, auth, baselines, changes, delete, forwarders, hosts, latency, limits, login, mcp, openapi, page,
-    push, read, receivers, retention, ruler, rules, settings, silences, tail, tokens, transfer, views,
+    push, read, receivers, retention, ruler, rules, saved_fields, settings, silences, tail, tokens, transfer, views,
 };
 use crate::app::{App, SharedApp};
 use crate::auth::{Right, Rule};
@@ -72,6 +72,7 @@ fn table(app: &App) -> impl Iterator<Item = (Rule, (&'static str, MethodRouter<S
         (Rule::Needs(Right::Read), unaudited(ruler::groups())),
         (Rule::Needs(Right::Alert), ruler::changes()),
         (Rule::Needs(Right::Save), vec![("/logmesh/v1/view", post(views::save).delete(views::remove))]),
+        (Rule::Needs(Right::Save), vec![("/logmesh/v1/field", post(saved_fields::save).delete(saved_fields::remove))]),
         (
             Rule::Needs(Right::Alert),
             vec![("/logmesh/v1/alerts/silences", post(silences::add).delete(silences::remove))],
@@ -154,6 +155,7 @@ fn reads() -> Routes {
         ("/logmesh/v1/search", get_or_form(read::search)),
         ("/logmesh/v1/words", get_or_form(read::words)),
         ("/logmesh/v1/words/why", get_or_form(read::why)),
+        (logmesh_api::matching::PATH, get_or_form(read::matching)),
         ("/logmesh/v1/grafana", get_or_form(read::for_grafana)),
         ("/logmesh/v1/counts/{kind}", get_or_form(read::counts)),
         ("/logmesh/v1/export", get_or_form(read::export)),
@@ -174,6 +176,7 @@ fn descriptions() -> Routes {
         (logmesh_api::hosts::PATH, get(hosts::list)),
         ("/logmesh/v1/alerts/delivery", get(receivers::delivery).post(receivers::recipients)),
         ("/logmesh/v1/alerts/silences", get(silences::list)),
+        (logmesh_api::fields::LIST_PATH, get(saved_fields::list)),
         ("/logmesh/v1/baselines", get(baselines::list)),
         ("/logmesh/v1/views", get(views::list)),
     ]

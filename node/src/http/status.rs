@@ -50,6 +50,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
     let is_counted = |key: &str| {
         ![HISTORY_PREFIX, views::PREFIX, silences::PREFIX, placement::SHED_PREFIX, archive::PREFIX, key::PREFIX]
             .iter()
+            .chain([&logmesh_query::saved_fields::PREFIX])
             .any(|prefix| key.starts_with(prefix))
     };
     let policy_count = app.policies.table().with_prefix("").filter(|(key, _)| is_counted(key)).count();

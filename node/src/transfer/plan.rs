@@ -179,7 +179,7 @@ fn kind_of(key: &str) -> Kind {
 }
 
 /// The beginnings of keys. The first that matches applies.
-const KINDS: [(&str, Kind); 16] = [
+const KINDS: &[(&str, Kind)] = &[
     (TOKEN_ROWS, Kind::Merged("tokens")),
     (key::PREFIX, Kind::Merged("enrolment keys and revocations")),
     ("history/", Kind::Merged("entries of the history")),
@@ -190,6 +190,7 @@ const KINDS: [(&str, Kind); 16] = [
     ("silence/", Kind::Rewound("silences")),
     ("view/", Kind::Rewound("views")),
     ("baseline/", Kind::Rewound("versions of baselines")),
+    ("field/", Kind::Rewound("saved fields")),
     ("retention/assigned/", Kind::Rewound("assignments of classes")),
     ("retention/evicted/", Kind::Merged("warnings about evicted hours")),
     ("retention/", Kind::Skipped),

@@ -12,6 +12,7 @@ pub mod units;
 mod float;
 mod interrupt;
 mod line_pattern;
+mod path_ids;
 mod template;
 
 pub use float::parse_float;

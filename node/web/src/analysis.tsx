@@ -10,12 +10,13 @@ import { filter } from "./filter";
 import { count, length, plural, visible } from "./format";
 import { CopyForGrafana } from "./grafana";
 import type { Labels } from "./lines";
-import { type Filter, withParser } from "./logql";
+import { type Filter, withParser, withStage } from "./logql";
 import { type Asked, limitOf, measure, type Measured, queryOf } from "./measure";
 import { type Curve, keyOf, numbersOf } from "./metric";
 import { Chart } from "./plot";
 import { COUNT, type Measure, MEASURES, needsNumbers, type Question } from "./question";
 import { type Column, Ranking } from "./ranking";
+import { withSaved } from "./saved";
 import { adjust, type Answer, answer, busy, go, live, note, place, total, untilStopped } from "./search";
 import type { Range } from "./time";
 import { copy } from "./toast";
@@ -95,19 +96,32 @@ function originOf(name: string): Pick<Filter, "source" | "parser"> {
   return { source, parser: source !== "parsed" ? null : parser === COLOURED ? parser : "fields" };
 }
 
-/** Adds the parser that the fields of a question need. */
-export function linesWith(query: string, { by, of }: Pick<Question, "by" | "of">): string {
+/** Adds the parser and the saved fields that a question needs, and merges its ids. */
+export function linesWith(query: string, { by, of, merge }: Pick<Question, "by" | "of"> & Partial<Question>): string {
   const parsers = [...by, of].flatMap(name => (name && originOf(name).parser) || []);
-  return withParser(query, parsers.includes(COLOURED) ? COLOURED : (parsers[0] ?? null));
+  const parsed = withParser(query, parsers.includes(COLOURED) ? COLOURED : (parsers[0] ?? null));
+  const merged = by.filter(name => merge?.includes(name)).map(name => merging(name, name));
+  return merged.reduce(withStage, withSaved(parsed, [...by, of]));
+}
+
+const merging = (label: string, name: string): string => `| label_format ${label}="{{ mergeIds .${name} }}"`;
+
+/** Shows the lines of a group. They keep their own paths, so the merged one gets another label. */
+function openGroup({ by, merge }: Question, labels: Labels, window?: Range): void {
+  const merged = by.filter(name => merge.includes(name));
+  const tests = by.map((name): Filter => {
+    const test = { name, op: "=" as const, value: labels[name] ?? "" };
+    return { ...originOf(name), ...test, ...(merged.includes(name) && { source: "metadata", name: `${name}_merged` }) };
+  });
+  const stages = merged.map(name => merging(`${name}_merged`, name));
+  const lines = linesWith(place.value.query, { by: merged, of: "" });
+  filter(tests, { query: stages.reduce(withStage, lines), tab: "lines", ...(window && { selection: window }) });
 }
 
 function Result(measured: Measured): VNode {
   const { asked, rows, measures, chart } = measured;
   const { by, show, top } = asked;
-  const open = (labels: Labels, window?: Range) => {
-    const tests = by.map((name): Filter => ({ ...originOf(name), name, op: "=", value: labels[name] ?? "" }));
-    filter(tests, { tab: "lines", ...(window && { selection: window }) });
-  };
+  const open = (labels: Labels, window?: Range) => openGroup(asked, labels, window);
   // Another question has other columns, so it begins with its own order.
   const key = JSON.stringify([by, measures, show, top < 0]);
   const isCurrent = !live.value && `${asked.range}` === `${place.value.selection ?? answer.value?.range}`;

@@ -7,6 +7,7 @@ import { amount, type Field, type Unit } from "./fields";
 import { visible } from "./format";
 import { FieldPicker } from "./picker";
 import { BY_MAX, type Measure, MEASURES, needsNumbers, type Question, type Show, SHOWS, TOP_MAX } from "./question";
+import { saved } from "./saved";
 import { adjust, lines, place } from "./search";
 
 const LEVEL = "detected_level";
@@ -53,6 +54,7 @@ export function Controls({ show, limit }: { show: Show; limit: number }): VNode 
       {by.map(name => (
         <span key={name} class="chip">
           <span class="mono">{name}</span>
+          <Merge name={name} />
           <button
             type="button"
             aria-label={`Do not group by ${name}`}
@@ -86,6 +88,20 @@ export function Controls({ show, limit }: { show: Show; limit: number }): VNode 
       )}
       <Switch shows={["top", "table", "time"]} chosen={show} choose={show => change({ show })} />
     </div>
+  );
+}
+
+/** Offers to merge the ids of a field that has paths with digits. */
+function Merge({ name }: { name: string }): VNode | null {
+  const { by, merge } = place.value.question;
+  const isMerged = merge.includes(name);
+  const values = fields.value.find(field => field.name === name)?.values.keys() ?? [];
+  if (!isMerged && ![...values].some(value => /\/[^\s/]*[\d?]/.test(value.slice(0, 500)))) return null;
+  const toggle = () => change({ merge: by.filter(other => merge.includes(other) !== (other === name)) });
+  return (
+    <button type="button" title="Count /orders/123 and /orders/124 as /orders/:id" onClick={toggle}>
+      {isMerged ? "Show each id" : "Merge ids"}
+    </button>
   );
 }
 
@@ -144,5 +160,7 @@ export function choicesOf(some: Field[], isText: boolean): [string, string][] {
   const sample = ({ values }: Field) => visible([...values.keys()].slice(0, 3).join(", ").slice(0, 80));
   const choices = (some: Field[]) => some.map((field): [string, string] => [field.name, sample(field)]);
   const [texts, numbers] = [true, false].map(plain => choices(some.filter(({ unit }) => !unit === plain)));
-  return isText ? [[LEVEL, "error, warn, info"], ...texts, ...numbers] : [...numbers, ...texts];
+  const unseen = saved.value.filter(({ name }) => !fields.value.some(field => field.name === name));
+  const rest = new Map(unseen.map(({ name, selector }) => [name, visible(`saved for ${selector}`)]));
+  return isText ? [[LEVEL, "error, warn, info"], ...texts, ...numbers, ...rest] : [...numbers, ...texts, ...rest];
 }

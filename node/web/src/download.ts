@@ -51,7 +51,7 @@ const WRITERS: Record<Format, [string, string, (rows: readonly Line[]) => string
     "application/jsonl",
     rows =>
       rows.map(line => {
-        const fields = renamed({ ...line.metadata, ...line.parsed, ...line.labels });
+        const fields = renamed({ ...line.saved, ...line.metadata, ...line.parsed, ...line.labels });
         return `${JSON.stringify({ time: timeOf(line), line: line.text, ...fields })}\n`;
       }),
   ],

@@ -1,4 +1,5 @@
-// Makes a field of a word in plain text, so that lines can be grouped by it. The page writes the stage `regexp`.
+// Makes a field of a word in plain text, so that lines can be grouped by it. The page writes the stage `regexp`,
+// or saves its expression for the tenant.
 
 import { signal } from "@preact/signals";
 import { Fragment, type VNode } from "preact";
@@ -12,8 +13,12 @@ import { refine } from "./filter";
 import { count, plural, visible } from "./format";
 import type { Line } from "./lines";
 import { quote, withParser, withStage } from "./logql";
+import { change } from "./node";
 import { BY_MAX, isName } from "./question";
+import { readSaved } from "./saved";
 import { lines, place } from "./search";
+import { mayTry } from "./session";
+import { sentence } from "./translation";
 
 /** The line in the dialog; none while it is closed. */
 const example = signal<Line | null>(null);
@@ -77,9 +82,18 @@ function Captures({ line, word, close }: { line: Line; word: Word; close: () => 
   const [typed, setTyped] = useState(() => unused(nameFor(line.text, word)));
   const name = typed.trim().replace(/\W/g, "_");
   const isValid = isName(name) && !name.startsWith("__") && unused(name) === name;
-  const take = (capture: Capture) => {
+  const [isSaved, setSaved] = useState(false);
+  const [selector, setSelector] = useState(`{service_name=${quote(line.labels.service_name ?? "")}}`);
+  const [error, setError] = useState("");
+  const take = async (capture: Capture) => {
+    const field = { name, selector, expression: expressionOf(capture, name) };
+    try {
+      if (isSaved) await change("POST", "field", field).then(readSaved);
+    } catch (error) {
+      return setError((error as Error).message);
+    }
     close();
-    group(capture, name);
+    group(capture, name, isSaved);
   };
   if (!captures.length) return <p role="alert">The text around this word does not tell it from others. Try another.</p>;
   return (
@@ -91,6 +105,23 @@ function Captures({ line, word, close }: { line: Line; word: Word; close: () => 
         </label>
         {!isValid && <span role="alert">{isName(name) ? "This name is taken." : "Begin with a letter."}</span>}
       </p>
+      {mayTry("save") && (
+        <p class="named">
+          <label>
+            <input type="checkbox" checked={isSaved} onChange={event => setSaved(event.currentTarget.checked)} />
+            Save it for everyone{isSaved && ", in the streams"}
+          </label>
+          {isSaved && (
+            <input
+              class="mono selector"
+              aria-label="Streams that have the field"
+              value={selector}
+              onInput={event => setSelector(event.currentTarget.value)}
+            />
+          )}
+          {error && <span role="alert">{sentence(error)}</span>}
+        </p>
+      )}
       <p class="dim">
         Choose how to find it. The preview is from {plural(sample.length, "line")}; the answer is from all.
       </p>
@@ -140,8 +171,8 @@ function unused(wanted: string): string {
   return name;
 }
 
-/** Adds the stage to the search, and asks the question about its field. */
-function group(capture: Capture, name: string): void {
+/** Asks the question about the new field. Unless it is saved, the search gets its stage. */
+function group(capture: Capture, name: string, isSaved: boolean): void {
   const field: Field = { ...capture, name, source: "parsed", parser: null, lines: 0, unit: null, isUnique: false };
   judge(field);
   const { query, tab, question: before } = place.value;
@@ -150,5 +181,5 @@ function group(capture: Capture, name: string): void {
   // The page adds no parser to a query that has one, so the other fields need theirs first.
   const parser = fields.value.some(({ parser }) => parser) ? "fields" : null;
   const stage = `| regexp ${quote(expressionOf(capture, name))}`;
-  refine({ query: withStage(withParser(query, parser), stage), tab: "chart", question, compare: false });
+  refine({ query: isSaved ? query : withStage(withParser(query, parser), stage), tab: "chart", question, compare: false });
 }

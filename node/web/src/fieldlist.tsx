@@ -12,6 +12,7 @@ import type { Line, Lines } from "./lines";
 import { silentSince } from "./members";
 import { afterPaint } from "./paint";
 import { isMinor, rankOf } from "./readable";
+import { SavedList } from "./savedlist";
 import { NodeError } from "./send";
 import { bars, busy, lines, live, note, place, problem, stopped, total, untilStopped } from "./search";
 
@@ -174,6 +175,7 @@ export function FieldList(): VNode {
           Close
         </button>
       </div>
+      <SavedList />
       {different.slice(0, SHOWN).map(field => (
         <Entry key={field.name} field={field} />
       ))}

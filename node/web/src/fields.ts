@@ -5,6 +5,7 @@ import type { Source } from "./logql";
 import { withParser } from "./logql";
 import type { Labels, Line } from "./lines";
 import { askCounts, bounds, type Growing } from "./node";
+import { withSaved } from "./saved";
 import type { Range } from "./time";
 
 /** The stages that find a field. Some fields occur in lines of several formats. Only `fields` reads access logs. */
@@ -108,9 +109,10 @@ function unquote(text: string): string {
 
 /** All fields of a line, by where they come from. */
 export function sourcesOf(line: Line): Record<Source, Labels> {
-  const { parsed, labels, metadata } = line;
+  const { parsed, labels, metadata, saved } = line;
   const isParsed = Object.keys(parsed).some(name => !name.startsWith("__"));
-  return { labels, metadata, parsed: isParsed || line.text.length > TEXT_MAX ? parsed : findFields(line).fields };
+  const own = isParsed || line.text.length > TEXT_MAX ? parsed : findFields(line).fields;
+  return { labels, metadata, parsed: saved ? { ...saved, ...own } : own };
 }
 
 export interface Field {
@@ -243,7 +245,8 @@ export function countThere(
   signal: AbortSignal,
   show: (top: Top, result: Growing<{ lines: number }>) => void,
 ): Promise<void> {
-  const params = { query: source === "parsed" ? withParser(query, parser) : query, field: name, ...bounds(range) };
+  const lines = withSaved(source === "parsed" ? withParser(query, parser) : query, [name]);
+  const params = { query: lines, field: name, ...bounds(range) };
   type Values = { lines: number; distinct: number; values: Top["rows"] };
   if (!unit)
     return askCounts<Values>("values", { ...params, limit: TOP }, signal, result =>

@@ -7,6 +7,7 @@ import { beginning, findEverywhere } from "./follow";
 import { Icon } from "./icon";
 import { focusActive } from "./list";
 import { isLogQuery, levelsOf, quote, withFilter, withLevels, withStage, type Filter } from "./logql";
+import { withSaved } from "./saved";
 import { answer, go, place, type Place } from "./search";
 import { copy } from "./toast";
 import { isTerm, levelsIn, takesWords, withLevelTerms, withTerm } from "./words";
@@ -33,16 +34,16 @@ export function chooseLevels(levels: string[]): Promise<void> {
 
 const isColoured = ({ parser }: Filter): boolean => parser === COLOURED;
 
-/** Adds filters to the search: as words, unless it is in LogQL. `more` changes other parts of the place. */
+/** Adds filters to the search: as words, unless it is in LogQL. `more` changes the place before that. */
 export async function filter(filters: Filter | Filter[], more: Partial<Place> = {}): Promise<void> {
-  const { query, words } = place.value;
+  const { query, words } = { ...place.value, ...more };
   if (!isLogQuery(query)) return;
   const all = [filters].flat();
   const change =
-    takesWords(place.value) && all.every(isTerm)
+    takesWords({ ...place.value, query }) && all.every(isTerm)
       ? { words: all.reduce(withTerm, words), query: all.some(isColoured) ? withStage(query, "| decolorize") : query }
-      : { query: all.reduce(withFilter, query) };
-  await refine({ ...change, ...more });
+      : { query: all.reduce((query, one) => withFilter(withSaved(query, [one.name]), one), query) };
+  await refine({ ...more, ...change });
   // Someone may have begun to type while the nodes were counting.
   if (document.activeElement?.matches("input, #query")) return;
   if (answer.value?.lines?.rows.value.length) focusActive();

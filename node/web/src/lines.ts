@@ -3,6 +3,7 @@
 import { batch, signal } from "@preact/signals";
 import { ask, bounds, readParts, sendForParts } from "./node";
 import type { Completeness, Interim, Part, QueryData, Reply, Sent, Stream } from "./node";
+import { HIDDEN, withHidden } from "./saved";
 import { addNanos, millis, nanos, type Range } from "./time";
 
 export type Labels = Record<string, string>;
@@ -18,6 +19,8 @@ export interface Line {
   metadata: Labels;
   /** Fields that the query's own stages found. */
   parsed: Labels;
+  /** The saved fields, if the line has any. */
+  saved?: Labels;
 }
 
 /** The groups in which levels are counted and drawn, from the axis upwards. */
@@ -37,7 +40,15 @@ export function toLine(labels: Labels, [ns, text, extra]: Stream["values"][numbe
   const metadata = extra?.structuredMetadata ?? NONE;
   const parsed = extra?.parsed ?? NONE;
   const level = metadata.detected_level ?? labels.detected_level ?? parsed.detected_level ?? "unknown";
-  return { ns, time: millis(ns), text, level, labels, metadata, parsed };
+  const line: Line = { ns, time: millis(ns), text, level, labels, metadata, parsed };
+  for (const label in parsed) {
+    if (!label.startsWith(HIDDEN)) continue;
+    const name = label.slice(HIDDEN.length);
+    const isFree = !Object.hasOwn(labels, name) && !Object.hasOwn(metadata, name);
+    if (isFree && parsed[label]) line.saved = { ...line.saved, [name]: parsed[label] };
+    delete parsed[label];
+  }
+  return line;
 }
 
 const byTime = (a: Line, b: Line): number => (a.ns < b.ns ? -1 : a.ns > b.ns ? 1 : 0);
@@ -144,7 +155,7 @@ export class Lines {
   /** Sends the request of `search`, unless that has happened. */
   begin(signal: AbortSignal): Sent {
     const direction = this.start === "newest" ? "backward" : "forward";
-    const params = { query: this.query, ...bounds(this.range), limit: PAGE, direction, interim: "true" };
+    const params = { query: withHidden(this.query), ...bounds(this.range), limit: PAGE, direction, interim: "true" };
     return (this.sent ??= sendForParts("search", params, signal));
   }
 
@@ -239,7 +250,8 @@ export class Lines {
     limit: number,
     signal?: AbortSignal,
   ): Promise<Reply<QueryData> & { fresh: Line[] }> {
-    const reply = await ask<QueryData>("query_range", { query: this.query, start, end, limit, direction }, signal);
+    const query = withHidden(this.query);
+    const reply = await ask<QueryData>("query_range", { query, start, end, limit, direction }, signal);
     if (reply.data.resultType !== "streams") return { ...reply, fresh: [] };
     const isBackward = direction === "backward";
     const lines = toLines(reply.data.result, isBackward);

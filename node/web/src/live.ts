@@ -3,10 +3,12 @@
 import { batch, effect, signal } from "@preact/signals";
 import { groupOf, type Line, toLine } from "./lines";
 import { addressOf, type Completeness, completenessOf, type Stream, tenant } from "./node";
+import { withHidden } from "./saved";
 import { answer, type Bars, bars, busy, go, lines, live, place, problem, run, said, stopped } from "./search";
 import { NodeError } from "./send";
 import { currentToken } from "./session";
-import { nanos } from "./time";
+import { nanos, rangeOf } from "./time";
+import { translateLasting } from "./words";
 
 /** Whether the list stays where it is, because someone has scrolled away from the newest line or opened one. */
 export const isPaused = signal(false);
@@ -34,13 +36,15 @@ export async function follow(): Promise<void> {
     await go({ span: { since: 15 * 60e3 } });
   else await run();
   const token = await currentToken();
+  // New lines can come from streams that the range lacks.
+  const lasting = place.value.words && !problem.value && (await translateLasting(place.value, rangeOf(place.value.span)));
   const current = answer.value?.lines;
   if (!current || problem.value || busy.value || stopped.value) return;
   const rows = current.rows.value;
   const start = rows.length ? rows[rows.length - 1].ns : nanos(current.range[1]);
   live.value = true;
   dropped.value = 0;
-  connect(current.query, start, token);
+  connect(withHidden(lasting ? lasting.query : current.query), start, token);
 }
 
 function connect(query: string, start: string, token?: string): void {

@@ -23,6 +23,8 @@ export type Show = keyof typeof SHOWS;
 export interface Question {
   /** The fields whose values form the groups. */
   by: string[];
+  /** Those of them in whose paths the ids are merged. */
+  merge: string[];
   measure: Measure;
   /** The field that is measured. Empty for a count of lines. */
   of: string;
@@ -39,7 +41,7 @@ export const BY_MAX = 4;
 /** Most groups in a top list or a table. */
 export const TOP_MAX = 100;
 
-export const COUNT: Question = { by: [], measure: "count", of: "", unit: "number", show: null, top: 10 };
+export const COUNT: Question = { by: [], merge: [], measure: "count", of: "", unit: "number", show: null, top: 10 };
 
 /** Returns whether the text can be the name of a field. Only such text may become part of a query without quotes. */
 export const isName = (text: string): boolean => /^[A-Za-z_]\w*$/.test(text);
@@ -51,8 +53,10 @@ export function readQuestion(params: URLSearchParams): Question {
   const text = (name: string): string => params.get(name) ?? "";
   const [measure, of, unit, show] = ["measure", "of", "unit", "show"].map(text);
   const isMeasured = Object.hasOwn(MEASURES, measure) && measure !== "count" && isName(of);
+  const by = [...new Set(text("by").split(",").filter(isName))].slice(0, BY_MAX);
   return {
-    by: [...new Set(text("by").split(",").filter(isName))].slice(0, BY_MAX),
+    by,
+    merge: by.filter(name => text("merge").split(",").includes(name)),
     measure: isMeasured ? (measure as Measure) : "count",
     of: isMeasured ? of : "",
     unit: unit === "duration" || unit === "bytes" ? unit : "number",

@@ -7,6 +7,7 @@ import { share, visible } from "./format";
 import { Icon } from "./icon";
 import type { Labels } from "./lines";
 import { type Curve, keyOf } from "./metric";
+import { place } from "./search";
 import { useSorting } from "./sorting";
 import { copy } from "./toast";
 import { type Scale, write } from "./units";
@@ -105,9 +106,11 @@ function Buttons({ name, value }: { name: string; value: string }): VNode {
   const find = () => findEverywhere({ source, name, value, parser: null });
   return (
     <span class="pm wide" onClick={event => event.stopPropagation()}>
-      <button type="button" title="Find everywhere" aria-label="Find everywhere" onClick={find}>
-        <Icon name="find" />
-      </button>
+      {!place.value.question.merge.includes(name) && (
+        <button type="button" title="Find everywhere" aria-label="Find everywhere" onClick={find}>
+          <Icon name="find" />
+        </button>
+      )}
       <button type="button" title="Copy value" aria-label="Copy value" onClick={() => copy(value, "Value")}>
         <Icon name="copy" />
       </button>

@@ -23,6 +23,7 @@ import {
 import { isAboutOwnHost, isForwarder, members } from "./members";
 import { afterPaint } from "./paint";
 import { type Question, readQuestion, writeQuestion } from "./question";
+import { knowSaved } from "./saved";
 import { NodeError } from "./send";
 import { caller } from "./session";
 import { recent } from "./history";
@@ -289,6 +290,7 @@ export async function run(): Promise<void> {
   const controller = untilStopped();
   const { signal } = controller;
   try {
+    await knowSaved();
     if (place.value.line) await aimAt(place.value.line, signal);
     const [asked, range] = [Date.now(), rangeOf(place.value.span)];
     const [query, early] = place.value.words ? await searchWords(range, signal) : [place.value.query, null];

@@ -24,6 +24,10 @@ export interface Translation {
 export const translate = async ({ query, words }: Search, range: Range, signal: AbortSignal): Promise<Translation> =>
   (await askOwn<Translation>("words", { words, query, ...bounds(range) }, signal)).data;
 
+/** Like `translate`, for a query that is kept. It also finds the lines of streams that the range lacks. */
+export const translateLasting = async ({ query, words }: Search, range: Range, signal?: AbortSignal) =>
+  (await askOwn<Translation>("words", { words, query, lasting: "true", ...bounds(range) }, signal)).data;
+
 /** Returns the likely translation of plain words, so that their search need not wait for the node's. */
 export function guessQuery({ query, words }: Search): string | null {
   const all = words.split(/\s+/);

@@ -49,6 +49,7 @@ fn of_rule(spec: &RuleSpec, memory: RuleMemory) -> RuleStatus {
         last_error: memory.error.map(|(error, _)| error).unwrap_or_default(),
         evaluation_time: memory.seconds.into(),
         last_evaluation: time(memory.at),
+        matching: None,
         alerting,
     }
 }

@@ -5,9 +5,9 @@ use logmesh_logql::{
     CompareOp, ERROR, ERROR_DETAILS, Extraction, LabelFilter, LabelPick, LineFilter, LineOp, LinePattern, LogExpr,
     MatchOp, Matcher, Quantity, REGEXES_MAX, Selector, Stage, label_of,
 };
-use logmesh_template::regexes::anchored;
 
 use super::{Clause, Node, TERMS_MAX, Test, Value, WordsError, escape, foreign_label, key_label, quote};
+use crate::needs::needs_label;
 
 /// The parts that a search adds to a query.
 #[derive(Default)]
@@ -60,6 +60,19 @@ pub fn with_keys<'a>(mut log: LogExpr, keys: impl IntoIterator<Item = &'a str>) 
     log.stages.extend(
         (!added.paths.is_empty() && log.stages.iter().all(Stage::is_filter)).then_some(Stage::Fields(Vec::new())),
     );
+    added.apply(log)
+}
+
+/// Returns a query whose lines also have the fields with these keys, in any format.
+pub fn with_parsers(log: LogExpr, keys: &[String]) -> LogExpr {
+    let mut added = Additions::default();
+    for key in keys.iter().filter(|key| *key != DETECTED_LEVEL) {
+        added.needs_parser = true;
+        match Test::of_key(key, Value::Present) {
+            Test::Key(keys, _) => added.extract(&keys),
+            _ => added.choose(key),
+        };
+    }
     added.apply(log)
 }
 
@@ -197,11 +210,7 @@ impl Additions {
     }
 
     fn apply(mut self, LogExpr { mut selector, mut stages }: LogExpr) -> LogExpr {
-        let narrows = |matcher: &Matcher| match matcher.op {
-            MatchOp::Equal => !matcher.value.is_empty(),
-            MatchOp::Match => anchored(&matcher.value).is_ok_and(|regex| !regex.is_match("")),
-            MatchOp::NotEqual | MatchOp::NotMatch => false,
-        };
+        let narrows = |matcher: &Matcher| matches!(matcher.op, MatchOp::Equal | MatchOp::Match) && needs_label(matcher);
         if selector == all_streams().selector && self.matchers.iter().any(narrows) {
             selector.matchers.clear();
         }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::matching::Matching;
+
 /// The field `data` in the answer of [`RULES_PATH`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -61,6 +63,9 @@ pub struct RuleStatus {
     pub evaluation_time: f64,
     /// The time of the evaluation, or [`NEVER`].
     pub last_evaluation: String,
+    /// Whether the selectors and fields of the query have matched lately. `None` for the rules about the mesh itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub matching: Option<Matching>,
     /// The fields that only alerting rules have.
     #[serde(flatten)]
     pub alerting: Option<Alerting>,

@@ -68,7 +68,9 @@ fn show_rule(rule: &RuleStatus) -> String {
         "err" => format!("failed with {}", sentence(&rule.last_error)),
         _ => "not evaluated yet".to_owned(),
     };
-    format!("{}: {state}, query {}", name(&rule.name), sentence(&rule.query))
+    let doubt = rule.matching.as_ref().filter(|matching| !matching.message.is_empty());
+    let doubt = doubt.map_or(String::new(), |matching| format!(", but {}", sentence(&matching.message)));
+    format!("{}: {state}{doubt}, query {}", name(&rule.name), sentence(&rule.query))
 }
 
 fn show_event(event: &Event) -> String {

@@ -1,12 +1,13 @@
 //! `words` and `words/why`: translates a search in plain words to LogQL, and says why it finds nothing. `grafana`
-//! translates that LogQL to Loki's.
+//! translates that LogQL to Loki's. `matching` says whether a saved query has matched anything lately.
 
 use axum::extract::State;
 use axum::response::Response;
 use logmesh_analysis::words::{all_streams, is_meant_as_logql};
+use logmesh_api::matching::MatchState;
 use logmesh_api::words::Translation;
 use logmesh_protocol::query::Completeness;
-use logmesh_query::WordSearch;
+use logmesh_query::{Watched, WordSearch};
 use serde_json::json;
 
 use super::super::refusal::Refused;
@@ -42,10 +43,27 @@ pub(in super::super) async fn for_grafana(
     request.answer_bare(json!(form), &Completeness::default())
 }
 
+/// `/logmesh/v1/matching`
+pub(in super::super) async fn matching(
+    State(app): State<SharedApp>,
+    request: HttpRequest,
+) -> Result<Response, Refused> {
+    let request = ReadRequest::read(&app, request).await?;
+    let (query, is_whole) = (request.params.required("query")?.to_owned(), request.params.flag("whole")?);
+    let matching = app.queries.watch(&Watched { scope: request.scope.clone(), query, is_whole }).await?;
+    let mut completeness = Completeness::default();
+    if matching.state == MatchState::Unknown {
+        completeness.note_unsure(&matching.message);
+    }
+    request.answer_bare(json!(matching), &completeness)
+}
+
 fn search<'a>(app: &'a App, request: &'a ReadRequest) -> Result<WordSearch<'a>, Refused> {
     let within = match request.params.first("query") {
         None | Some("") => all_streams(),
         Some(_) => request.log_query()?,
     };
-    Ok(WordSearch::new(&app.queries, &request.scope, within, request.range(HOUR)?))
+    let fields = request.params.all("fields").flat_map(|list| list.split(',')).filter(|name| !name.is_empty());
+    let search = WordSearch::new(&app.queries, &request.scope, within, request.range(HOUR)?).with_fields(fields);
+    Ok(if request.params.flag("lasting")? { search.lasting() } else { search })
 }

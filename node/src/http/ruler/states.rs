@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::Uri;
 use logmesh_alerts::history::{self, Wanted};
 use logmesh_api::alerts::states::{GroupStatus, Groups};
-use logmesh_query::Scope;
+use logmesh_query::{Scope, Watched};
 use logmesh_runtime::clock::Clock;
 use serde_json::{Value, json};
 
@@ -37,6 +37,7 @@ pub(super) async fn rules(State(app): State<SharedApp>, caller: Caller, uri: Uri
         alerting.filter(|_| excludes_alerts).for_each(|alerting| alerting.alerts.clear());
     }
     groups.retain(|group| !group.rules.is_empty() || (kind.is_none() && names.is_empty()));
+    add_matching(&app, &mut groups).await;
     Ok(Json(json!({ "status": "success", "data": Groups { groups } })))
 }
 
@@ -62,6 +63,23 @@ pub(super) async fn history(State(app): State<SharedApp>, caller: Caller, uri: U
     let mut fields = missing::fields(&completeness);
     fields.insert("complete".to_owned(), completeness.complete.into());
     Ok(Json(json!({ "events": events, "completeness": fields })))
+}
+
+/// Says of each rule whether it has had lines to watch, among the streams that the rule itself may read.
+async fn add_matching(app: &App, groups: &mut [GroupStatus]) {
+    let (mut watched, mut places) = (Vec::new(), Vec::new());
+    for group in groups.iter_mut().filter(|group| !group.tenant.is_empty()) {
+        let scope = Scope::new(vec![group.tenant.clone()], group.selector.clone());
+        for rule in &mut group.rules {
+            let condition = rule.alerting.as_ref().and_then(|it| it.annotations.get("logmesh_condition"));
+            let is_whole = condition.is_some_and(|condition| condition == "silent");
+            watched.push(Watched { scope: scope.clone(), query: rule.query.clone(), is_whole });
+            places.push(&mut rule.matching);
+        }
+    }
+    for (place, matching) in places.into_iter().zip(app.queries.watch_all(&watched).await) {
+        *place = Some(matching);
+    }
 }
 
 async fn statuses(app: &App, caller: Caller, params: &Params) -> Result<Vec<GroupStatus>, Refused> {

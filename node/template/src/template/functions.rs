@@ -141,8 +141,9 @@ static FUNCTIONS: &[Function] = &[
     function("count", 2, 2, text::count),
     function("regexReplaceAll", 3, 3, text::regex_replace_all),
     function("regexReplaceAllLiteral", 3, 3, text::regex_replace_all_literal),
-    // An addition to Loki's functions.
+    // Additions to Loki's functions.
     function("linePattern", 1, 1, text::line_pattern),
+    function("mergeIds", 1, 1, text::merge_ids),
     function("ToLower", 1, 1, text::lower),
     function("ToUpper", 1, 1, text::upper),
     function("Replace", 4, 4, text::replace_some),

@@ -1,6 +1,7 @@
 // The routes of rules, alerts, silences and receivers.
 
 import type { Labels } from "../lines";
+import type { Matching } from "../matching";
 import { askOwn, change, getJson, readReply, type Reply, request, tenant } from "../node";
 
 export type State = "firing" | "pending" | "inactive";
@@ -32,6 +33,7 @@ interface RuleStatus {
   state?: State;
   duration?: number;
   alerts?: Alert[];
+  matching?: Matching;
 }
 
 export interface Rule extends RuleStatus {

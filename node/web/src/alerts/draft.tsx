@@ -8,6 +8,7 @@ import { choicesOf } from "../controls";
 import { Dialog } from "../dialog";
 import { fields } from "../fieldlist";
 import { ALL, isLogQuery } from "../logql";
+import { Unmatched } from "../matching";
 import { askOnce } from "../metric";
 import { FieldPicker } from "../picker";
 import { BY_MAX, COUNT } from "../question";
@@ -17,7 +18,7 @@ import { mayTry } from "../session";
 import { rangeOf } from "../time";
 import { copy, say } from "../toast";
 import { write } from "../units";
-import { translate } from "../words";
+import { translateLasting } from "../words";
 import { isAddressable, saveGroup } from "./api";
 import { LabelFields, pairsOf } from "./labels";
 import { cut, lengths, Problem, Select } from "./parts";
@@ -47,7 +48,7 @@ export async function alertOnThis(): Promise<void> {
   if (!mayTry("alert")) return;
   const search = place.value;
   try {
-    const read = search.words && (await translate(search, rangeOf(search.span), new AbortController().signal));
+    const read = search.words && (await translateLasting(search, rangeOf(search.span)));
     opened.value = read
       ? draftOf(search, read.query, read.is_logql ? "" : search.words)
       : draftOf(search, search.query || ALL, "");
@@ -114,6 +115,7 @@ function Form({ first, close }: { first: Draft; close: () => void }): VNode {
         <Terms draft={draft} change={change} />
         <LabelFields pairs={draft.labels} change={labels => change({ labels })} />
       </div>
+      <Unmatched query={valuesOf(draft)} isWhole={draft.kind === "silent"} />
       <Preview group={groupOf({ ...draft, name: "Preview", words: "", labels: [] })} />
       {group && <Yaml text={fileOf(group)} />}
       <Recipients group={groupOf({ ...draft, name: draft.name || "Unnamed" })} />

@@ -5,6 +5,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { Dialog } from "../dialog";
 import { plural } from "../format";
+import { Unmatched } from "../matching";
 import { hasStatus } from "../send";
 import { say } from "../toast";
 import { scaleOfQuery } from "../typed";
@@ -90,6 +91,7 @@ function Form({ rule, saved, close }: Opened & { close: () => void }): VNode {
     <>
       <Fields {...{ edit, change, saved, isAlert }} />
       <Origin rule={rule} />
+      {!rule.group.selector && <Unmatched query={edit.query} />}
       {isAlert && !rule.group.selector && <Preview group={alone} />}
       {isAlert && <Recipients group={alone} />}
       <Problem text={theirs ? "someone has changed this rule meanwhile, so yours is not saved. Theirs is:" : error} />

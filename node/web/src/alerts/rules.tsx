@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import { count, length, visible } from "../format";
 import { placeOf } from "../search";
 import { mayTry } from "../session";
+import { sentence } from "../translation";
 import { Link } from "./active";
 import { isAboutMesh, removeRule, type Rule } from "./api";
 import { editRule } from "./edit";
@@ -13,12 +14,13 @@ import { NAMESPACE } from "./rule";
 import { SilenceButton } from "./silences";
 
 /** The states of rules, the most urgent first. */
-const STATES = ["failing", "firing", "pending", "waiting", "normal", "recording"] as const;
+const STATES = ["failing", "firing", "pending", "unmatched", "waiting", "normal", "recording"] as const;
 type Shown = (typeof STATES)[number];
 
-export function stateOf({ health, type, state }: Rule): Shown {
+export function stateOf({ health, type, state, matching }: Rule): Shown {
   if (health !== "ok") return health === "err" ? "failing" : "waiting";
-  return type === "recording" ? type : !state || state === "inactive" ? "normal" : state;
+  if (state && state !== "inactive") return state;
+  return matching?.state === "unmatched" ? matching.state : type === "recording" ? type : "normal";
 }
 
 const collator = new Intl.Collator("en", { numeric: true });
@@ -66,7 +68,7 @@ export function Rules({ rules, showHistory }: { rules: Rule[]; showHistory: (nam
 }
 
 function Summary({ rule, isOpen, toggle }: { rule: Rule; isOpen: boolean; toggle: () => void }): VNode {
-  const { name, group, health, lastError, lastEvaluation, alerts = [] } = rule;
+  const { name, group, health, lastError, lastEvaluation, matching, alerts = [] } = rule;
   const isLate = health !== "unknown" && Date.now() - Date.parse(lastEvaluation) > 2000 * group.interval + 60e3;
   const isOwnGroup = group.file === NAMESPACE && group.name === name;
   return (
@@ -85,6 +87,9 @@ function Summary({ rule, isOpen, toggle }: { rule: Rule; isOpen: boolean; toggle
           </bdi>
         </button>
         {lastError && <bdi class="failure">{cut(lastError, 1000)}</bdi>}
+        {matching?.message && (
+          <bdi class={matching.state === "unmatched" ? "lacking" : "dim"}>{sentence(matching.message)}</bdi>
+        )}
       </div>
       <bdi class="group dim wide">{cut(isOwnGroup ? "" : `${group.file} / ${group.name}`)}</bdi>
       <span class={`when${isLate ? " lacking" : ""}`}>

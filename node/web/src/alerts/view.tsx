@@ -100,10 +100,11 @@ function Figures({
 }): VNode {
   const inState = (state: string) =>
     rules.flatMap(({ alerts = [] }) => alerts).filter(alert => alert.state === state).length;
-  const [failing, waiting] = ["failing", "waiting"].map(state => rules.filter(rule => stateOf(rule) === state).length);
-  const unknown = [failing && `${count(failing)} failing`, waiting && `${count(waiting)} not yet evaluated`].filter(
-    Boolean,
-  );
+  const doubts = { failing: "failing", unmatched: "unmatched", waiting: "not yet evaluated" };
+  const unknown = Object.entries(doubts).flatMap(([state, text]) => {
+    const { length } = rules.filter(rule => stateOf(rule) === state);
+    return length ? [`${count(length)} ${text}`] : [];
+  });
   const down = receivers?.filter(({ failing }) => failing);
   const names = (down?.length ? down : receivers)?.map(({ name }) => visible(name));
   const figures: [string, string, string][] = [

@@ -87,6 +87,10 @@ pub(super) fn line_pattern<'a>(_: &mut Scope<'a, '_>, values: Arguments<'_, 'a>)
     text(crate::line_pattern::line_pattern(values.text(0)?))
 }
 
+pub(super) fn merge_ids<'a>(_: &mut Scope<'a, '_>, values: Arguments<'_, 'a>) -> CallResult<'a> {
+    text(crate::path_ids::merge_ids(values.text(0)?))
+}
+
 pub(super) fn lower<'a>(_: &mut Scope<'a, '_>, values: Arguments<'_, 'a>) -> CallResult<'a> {
     // Convert each character separately, like Go. Rust's `str::to_lowercase` would treat a sigma at the end of a word
     // differently.

@@ -1,0 +1,46 @@
+// Warns of a saved query whose selector or field has matched nothing for days. The node checks, and keeps its answers.
+
+import type { VNode } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { readReply, request } from "./node";
+import { sentence } from "./translation";
+
+/** The answer of `/logmesh/v1/matching`. */
+export interface Matching {
+  state: "matched" | "unmatched" | "unknown";
+  /** Empty if the query has matched. */
+  message: string;
+}
+
+/** Milliseconds until a query that has not matched is asked about again. */
+const PAUSE = 15_000;
+/** Milliseconds for which a query must stay the same, because someone may be typing it. */
+const DELAY = 400;
+
+/** With `isWhole`, a line must have passed all filters of the query. */
+export function Unmatched({ query, isWhole }: { query: string; isWhole?: boolean }): VNode | null {
+  const [known, setKnown] = useState<Matching | null>(null);
+  useEffect(() => {
+    const running = new AbortController();
+    const { signal } = running;
+    const look = async () => {
+      const params = { query, whole: isWhole ? "true" : undefined };
+      // The query itself shows why it is refused.
+      const reply = await request("logmesh/v1/matching", params, { signal, method: "POST" })
+        .then(readReply<Matching>)
+        .catch(() => null);
+      if (signal.aborted) return;
+      setKnown(reply?.data ?? null);
+      if (reply?.data.message) setTimeout(() => signal.aborted || look(), PAUSE);
+    };
+    setTimeout(() => signal.aborted || look(), DELAY);
+    return () => running.abort();
+  }, [query, isWhole]);
+  if (!known?.message) return null;
+  return (
+    <p class="unmatched-note" role="status">
+      {sentence(known.message)}
+      {known.state === "unmatched" && " Check the spelling, unless these lines are yet to come."}
+    </p>
+  );
+}
