@@ -22,6 +22,7 @@ mod clients;
 mod clocks;
 mod collect;
 mod commands;
+mod costs;
 mod damage;
 mod delete;
 mod departures;

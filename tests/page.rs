@@ -107,6 +107,12 @@ fn late_forwarders_are_named_and_one_is_found_among_ten_thousand() {
 }
 
 #[test]
+fn the_noisiest_pattern_is_found_and_sampled() {
+    let _turn = Weight::Alone.turn();
+    run_script("costs", &mut Mesh::start(2, &[]));
+}
+
+#[test]
 fn hostile_lines_are_only_text() {
     let _turn = Weight::Alone.turn();
     run_script("hostile", &mut Mesh::start(3, &[]));

@@ -386,7 +386,19 @@ const SERVER_MODULES: Uses = &[
     ),
     (
         "shell",
-        &["app", "archive", "auth", "forwarders", "forwarding", "intake", "listen", "quotes", "snapshot", "transfer"],
+        &[
+            "app",
+            "archive",
+            "auth",
+            "forwarders",
+            "forwarding",
+            "intake",
+            "listen",
+            "quotes",
+            "rules",
+            "snapshot",
+            "transfer",
+        ],
     ),
 ];
 

@@ -18,6 +18,7 @@ mod client;
 mod compare;
 mod config;
 mod consent;
+mod costs;
 mod delete;
 mod enrolment;
 mod entries;
@@ -182,9 +183,13 @@ enum Command {
     Set(set::Set),
     /// Keep some tenants or streams longer or shorter, or within a disk budget
     Retention(retention::Retention),
+    /// Show which services, hosts, levels and patterns write the most, and when the disks are full
+    ///
+    /// Compares the time range with the one before. Sizes are those of the lines, before compression and copies.
+    Costs(costs::Costs),
     /// Show or change the limits of tenants
     Limits(limits::Limits),
-    /// Drop or redact records before they are stored
+    /// Drop, sample or redact records before they are stored
     Rules(rules::Rules),
     /// List the latest changes of rules, limits, retention classes, baselines and mesh-wide settings
     ///
@@ -242,6 +247,7 @@ impl Cli {
             Command::Leave(leave) => leave.run(),
             Command::Retention(retention) => retention.run(),
             Command::Set(set) => set.run(),
+            Command::Costs(costs) => costs.run(),
             Command::Limits(limits) => limits.run(),
             Command::Rules(rules) => rules.run(),
             Command::History(history) => history.run(),

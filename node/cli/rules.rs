@@ -1,26 +1,29 @@
-//! `logmesh rules`: manages the rules that drop and redact records, and tries them. Tested lines never leave this host.
+//! `logmesh rules`: manages the rules that drop, sample and redact records, and tries them. Tested lines never leave this
+//! host.
 
-use std::borrow::Cow;
 use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use clap::{Args, Subcommand};
-use logmesh::api::rules::{ListedRule, PATH};
-use logmesh::rules::{Action, Content, Definition, Filter, Preset, Rule};
+use logmesh::api::rules::{ListedRule, PATH, describe_idle};
+use logmesh::rules::{Action, Applied, Content, Definition, Filter, Preset, Rule};
+use logmesh_ingest::records::Records;
 use logmesh_ingest::table::Header;
 use logmesh_ingest::{Limits, with_service_name};
-use logmesh_protocol::record::Labels;
+use logmesh_protocol::record::{Chunk, Labels};
 use serde_json::{Value, json};
 
 use super::client::Target;
 use super::consent::{ANSWER_TIMEOUT, Consent, Request};
 use super::output::{printable, stderr, stdout, table, warn};
+use super::period::now;
 use super::pieces::{Pieces, Reading};
 use super::push::parse_label;
 use super::{Exit, Failure};
 
-/// Manages the rules that drop and redact records.
+/// Manages the rules that drop, sample and redact records.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Rules {
@@ -58,7 +61,7 @@ enum Command {
     },
     /// Print lines as a node would store them
     ///
-    /// Uses the rules of the node. With --drop or --redact, uses only this new rule and needs no node.
+    /// Uses the rules of the node. With --drop, --sample or --redact, uses only this new rule and needs no node.
     Test(Test),
 }
 
@@ -67,9 +70,21 @@ struct RuleFlags {
     /// Discard the records that match
     #[arg(long, group = "action")]
     drop: bool,
+    /// Keep one in N of the records that match, and whole traces. Kept records get the metadata logmesh_sample_rate
+    #[arg(long, group = "action", value_name = "N")]
+    sample: Option<u32>,
     /// Replace the matches in lines, metadata and label values
     #[arg(long, group = "action")]
     redact: bool,
+    /// Match only records with one of these detected levels, such as debug,trace
+    #[arg(long, requires = "action", value_delimiter = ',', value_parser = LEVELS, ignore_case = true)]
+    level: Vec<String>,
+    /// Match only records that this search finds, such as 'path:/healthz status:200' or '"cache hit"'
+    #[arg(long, requires = "action", allow_hyphen_values = true)]
+    words: Option<String>,
+    /// Match only records that pass these stages of LogQL, such as '|> "GET <_> 200"'
+    #[arg(long, requires = "action", value_name = "STAGES", conflicts_with_all = ["level", "words"])]
+    filter: Option<String>,
     /// The text to look for. If it has a group named secret, only this group is replaced
     #[arg(long, requires = "action")]
     regex: Option<String>,
@@ -117,21 +132,39 @@ impl Rules {
 
 impl RuleFlags {
     fn definition(self, tenant: Option<String>) -> Definition {
-        let Self { drop, redact: _, regex, preset, selector, replacement } = self;
-        let action = if drop { Action::Drop } else { Action::Redact };
-        Definition { action, tenant, selector, regex, preset, replacement }
+        let Self { drop, sample: one_in, redact: _, level, words, filter, regex, preset, selector, replacement } = self;
+        let action = match (drop, one_in) {
+            (true, _) => Action::Drop,
+            (false, Some(_)) => Action::Sample,
+            (false, None) => Action::Redact,
+        };
+        let levels = Vec::from_iter(level.iter().map(|level| format!("level:{level}"))).join(" OR ");
+        let words = match words {
+            _ if levels.is_empty() => words,
+            // Empty words are a mistake, and must not leave a rule that drops more.
+            Some(words) if words.trim().is_empty() => Some(words),
+            Some(words) => Some(format!("{levels} {words}")),
+            None => Some(levels),
+        };
+        Definition { action, tenant, selector, regex, preset, replacement, words, filter, one_in }
     }
 }
 
 /// Returns the parameters of the request that adds a rule with this JSON.
-pub(super) fn parameters<'a>(name: &'a str, rule: &'a Value) -> Vec<(&'a str, &'a str)> {
+pub(super) fn parameters<'a>(name: &str, rule: &'a Value) -> Vec<(&'a str, String)> {
     let fields = rule.as_object().into_iter().flatten();
-    fields.filter_map(|(field, value)| Some((field.as_str(), value.as_str()?))).chain([("name", name)]).collect()
+    fields.filter_map(|(field, value)| Some((field.as_str(), text(value)?))).chain([("name", name.into())]).collect()
+}
+
+fn text(value: &Value) -> Option<String> {
+    value.as_str().map(str::to_owned).or_else(|| value.is_number().then(|| value.to_string()))
 }
 
 fn add(target: &Target, consent: Consent, name: &str, definition: &Definition) -> Result<(), Failure> {
     let (client, rule) = (target.client(ANSWER_TIMEOUT)?, json!(definition));
-    if consent.submit(&client, Request::Post(PATH, &parameters(name, &rule)))?.is_none() {
+    let owned = parameters(name, &rule);
+    let borrowed = Vec::from_iter(owned.iter().map(|(name, value)| (*name, value.as_str())));
+    if consent.submit(&client, Request::Post(PATH, &borrowed))?.is_none() {
         return Ok(());
     }
     Ok(writeln!(stdout(), "rule {name} applies to new records; the other nodes follow within seconds")?)
@@ -139,12 +172,16 @@ fn add(target: &Target, consent: Consent, name: &str, definition: &Definition) -
 
 fn list(target: &Target) -> Result<(), Failure> {
     let mut rows = vec![["name", "records"].iter().chain(&FIELDS).map(|field| field.to_uppercase()).collect()];
-    for ListedRule { name, rule, records } in fetch(target)? {
+    let mut idle = Vec::new();
+    for ListedRule { name, rule, records, idle_days } in fetch(target)? {
+        idle.extend(idle_days.map(|days| describe_idle(&name, days)));
         let rule = serde_json::from_value(rule.clone()).map_or(rule, |known| json!(Definition::abbreviated(known)));
-        let cells = FIELDS.map(|field| printable(rule[field].as_str().unwrap_or("-")));
+        let cells = FIELDS.map(|field| printable(text(&rule[field]).as_deref().unwrap_or("-")));
         rows.push([printable(&name), records.to_string()].into_iter().chain(cells).collect());
     }
-    Ok(write!(stdout(), "{}", table(&rows))?)
+    write!(stdout(), "{}", table(&rows))?;
+    idle.iter().for_each(|sentence| warn(&printable(sentence)));
+    Ok(())
 }
 
 fn remove(target: &Target, consent: Consent, name: &str) -> Result<(), Failure> {
@@ -168,14 +205,15 @@ fn known(ListedRule { name, rule, .. }: ListedRule) -> Option<(String, Definitio
 
 impl Test {
     fn run(self) -> Result<(), Failure> {
-        let definitions = match self.rule.drop || self.rule.redact {
+        let definitions = match self.rule.drop || self.rule.sample.is_some() || self.rule.redact {
             true => vec![("new".to_owned(), self.rule.definition(None))],
             false => fetch(&self.target)?.into_iter().filter_map(known).collect(),
         };
         let rules = definitions.into_iter().map(|(name, definition)| Rule::new(&name, definition).map(Arc::new));
         let (rules, limits) = (rules.collect::<Result<Vec<_>, _>>().map_err(Failure::Usage)?, Limits::default());
         let Some(filter) = Filter::new(&rules, &self.tenant, &limits) else {
-            let why = format!("tenant {} has no rules; to try a new one, add --drop or --redact", self.tenant);
+            let why =
+                format!("tenant {} has no rules; to try a new one, add --drop, --sample or --redact", self.tenant);
             return Err(Failure::NotDone(why));
         };
         let labels = with_service_name(Labels::new(self.labels), &limits);
@@ -204,27 +242,49 @@ fn try_lines(
         writeln!(notes, "the labels become {labels}")?;
     }
     for lines in pieces {
-        for line in lines? {
-            total += 1;
-            if let Some(kept) = filter.record(&rules, Content { metadata: Cow::default(), line: line.into() }) {
-                writeln!(out, "{}", printable(&kept.line))?;
+        for chunk in encode(sent, &lines?)? {
+            for record in Chunk::decode(&chunk).expect(VALID).records().map(|record| record.expect(VALID)) {
+                total += 1;
+                let (timestamp, line) = (record.timestamp, String::from_utf8_lossy(record.line));
+                if let Some(kept) = filter.record(&rules, Content { timestamp, metadata: record.metadata.into(), line })
+                {
+                    writeln!(out, "{}", printable(&kept.line))?;
+                }
             }
         }
     }
-    filter.finish().iter().try_for_each(|(rule, count)| {
-        writeln!(notes, "rule {} would {} {count} of {total} lines", rule.name, rule.definition.action.name())
+    filter.finish().iter().try_for_each(|Applied { rule, records, .. }| {
+        let verb = if rule.definition.action == Action::Redact { "redact" } else { "drop" };
+        writeln!(notes, "rule {} would {verb} {records} of {total} lines", rule.name)
     })
+}
+
+/// Returns the chunks that a node makes of some lines. Their records have a detected level.
+fn encode(labels: &Labels, lines: &[String]) -> io::Result<Vec<Bytes>> {
+    let (limits, now) = (Limits::default(), now());
+    let mut records = Records::new(&limits, now);
+    let stream = records.stream(&Vec::from_iter(labels.iter()));
+    for (nanos, line) in (0..).zip(lines) {
+        let time = now.saturating_add(Duration::from_nanos(nanos));
+        records.push::<&str, &str>(stream, time, &[], line).map_err(io::Error::other)?;
+    }
+    Ok(records.finish().groups.into_iter().flat_map(|group| group.chunks).collect())
 }
 
 /// If the input pauses for this time, the lines so far are tried.
 const QUIET: Duration = Duration::from_millis(100);
 /// The fields of a [`Definition`].
-const FIELDS: [&str; 6] = ["action", "tenant", "selector", "preset", "regex", "replacement"];
+const FIELDS: [&str; 9] =
+    ["action", "tenant", "selector", "preset", "regex", "replacement", "one_in", "words", "filter"];
+const LEVELS: [&str; 8] = ["trace", "debug", "info", "warn", "error", "critical", "fatal", "unknown"];
+const VALID: &str = "a node's encoder writes valid chunks";
 const EXAMPLES: &str = r#"Examples:
   logmesh rules test --redact --preset card < app.log
   logmesh rules add cards --redact --preset card
   logmesh rules add passwords --redact --preset password
   logmesh rules add sessions --redact --regex 'session=(?P<secret>\w+)'
+  logmesh rules add debug --drop --level debug,trace
+  logmesh rules add ok --sample 10 --words 'service:nginx status:2xx'
   logmesh rules add probes --drop --selector '{app="web"}' --regex 'GET /healthz'"#;
 
 #[cfg(test)]
@@ -235,7 +295,7 @@ mod tests {
     fn only_rules_that_this_release_understands_are_tested() {
         let answer = json!([
             { "name": "a", "rule": { "action": "drop", "regex": "x" }, "records": 1 },
-            { "name": "b", "rule": { "action": "sample", "regex": "x" }, "new": true },
+            { "name": "b", "rule": { "action": "hash", "regex": "x" }, "new": true },
             { "name": "c", "rule": { "action": "drop", "regex": "x", "unless": "y" } },
         ]);
         let listed: Vec<ListedRule> = serde_json::from_value(answer).unwrap();

@@ -4,6 +4,7 @@ mod archive;
 mod forwarders;
 pub(crate) mod lifecycle;
 mod members;
+mod outlook;
 pub(crate) mod transfers;
 mod vitals;
 

@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::enrol::{EnrolError, enrol};
 pub(crate) use self::session::Session;
 use crate::rules::PREFIX;
+use crate::rules::idle::Matches;
 
 /// The state of a forwarder, as its job publishes it.
 pub(crate) struct Forwarding {
@@ -36,6 +37,8 @@ pub(crate) struct Forwarding {
     terms: watch::Sender<Option<Terms>>,
     /// The rules of the terms, in the form of policies.
     rules: watch::Sender<Arc<PolicyTable>>,
+    /// The rules that have recently matched. Members see none of the dropped records, so reports list these rules.
+    pub(crate) matches: Arc<Matches>,
     progress: watch::Sender<Progress>,
     /// Wakes the job.
     stored: Notify,
@@ -84,6 +87,7 @@ impl Forwarding {
             disk_max,
             terms: watch::Sender::default(),
             rules: watch::Sender::default(),
+            matches: Arc::default(),
             progress: watch::Sender::default(),
             stored: Notify::new(),
             waiting: AtomicUsize::new(0),

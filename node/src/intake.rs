@@ -29,12 +29,14 @@ use self::enforce::{Rules, charge_waste, enforce};
 pub(crate) use self::error::IntakeError;
 use crate::forwarding::Forwarding;
 use crate::rules::Rule;
+use crate::rules::idle::Matches;
 
 /// Accepts records for this node. A caller that can pass a refusal on to its sender uses [`Intake::admit`] and
 /// [`Intake::store`]. Other callers use [`Intake::store_retrying`].
 pub(crate) struct Intake {
     limiter: Arc<Limiter>,
     rules: Arc<Rules>,
+    matches: Arc<Matches>,
     budget: Budget,
     mesh: Mesh,
     order: Order,
@@ -112,6 +114,7 @@ impl Intake {
         Self {
             limiter: limiter.clone(),
             rules: Arc::new(Rules::new(vec![limiter.policies()])),
+            matches: Arc::default(),
             budget: Budget::new(MEMORY_BYTES_MAX),
             mesh: mesh.clone(),
             order: Order::default(),
@@ -129,7 +132,8 @@ impl Intake {
     /// Makes a forwarder's intake obey its terms and its budget.
     pub(crate) fn with_forwarding(self, forwarding: Option<Arc<Forwarding>>) -> Self {
         let tables = forwarding.iter().map(|forwarding| forwarding.rules()).chain([self.limiter.policies()]);
-        Self { rules: Arc::new(Rules::new(tables.collect())), forwarding, ..self }
+        let matches = forwarding.as_ref().map(|forwarding| forwarding.matches.clone()).unwrap_or_default();
+        Self { rules: Arc::new(Rules::new(tables.collect())), matches, forwarding, ..self }
     }
 
     /// Returns the order of a tenant's records with coarse timestamps, which continues across deliveries.
@@ -145,6 +149,24 @@ impl Intake {
     /// Returns the rules that drop records, and their recent effect on each tenant.
     pub(crate) fn drops(&self) -> (Vec<Arc<Rule>>, Vec<Drops>) {
         self.rules.drops()
+    }
+
+    /// Returns the ids of the rules that have recently matched on this node or its forwarders.
+    pub(crate) fn matched_rules(&self) -> Vec<String> {
+        self.matches.recent(Clock::timestamp())
+    }
+
+    /// Notes the rules that have matched on another host. `None` stands for an older release, which does not tell, so that each
+    /// rule that it knows may have matched.
+    pub(crate) fn on_matched_elsewhere(&self, ids: Option<&[String]>) {
+        if ids.is_some_and(<[_]>::is_empty) {
+            return;
+        }
+        for rule in self.rules.dropping() {
+            if ids.map_or(!rule.definition.filters_or_samples(), |ids| ids.contains(&rule.id)) {
+                self.matches.add(&rule.id, Clock::timestamp());
+            }
+        }
     }
 
     /// Admits and stores a delivery of about `bytes`. Waits and tries again for as long as a retry can help, so the
@@ -228,6 +250,7 @@ impl Intake {
         self.metrics.on_accepted(admitted.delivery.protocol, &accepted);
         let copies = self.push(admitted, groups).await?;
         self.forwarding.iter().for_each(|forwarding| forwarding.on_stored());
+        effects.matched().for_each(|rule| self.matches.add(&rule.id, now));
         let dropped = self.rules.count_drops(&tenant.name, &effects);
         Ok(Stored { accepted, dropped, copies, postponed, warnings: effects.report(&tenant, &self.metrics) })
     }

@@ -1,27 +1,34 @@
-//! Rules that drop records or redact text before it is stored. Nodes and `logmesh rules test` use the same code. It must
-//! never do I/O.
+//! Rules that drop records, keep a sample of them, or redact text before it is stored. Nodes and `logmesh rules test` use the
+//! same code. It must never do I/O.
 
 mod cells;
+mod condition;
+pub(crate) mod idle;
 mod password;
 mod pattern;
+mod sample;
 
 use std::borrow::Cow;
+use std::cmp::Reverse;
 use std::sync::Arc;
 
+use logmesh_analysis::words::TEXT_BYTES_MAX as WORDS_BYTES_MAX;
 use logmesh_api::hosts::ID_LABEL;
 use logmesh_collect::known_value;
 use logmesh_ingest::Limits;
-use logmesh_logql::{StreamMatcher, parse, parse_selector};
+use logmesh_logql::{Predicate, StreamMatcher, parse, parse_selector};
 use logmesh_protocol::record::{DETECTED_LEVEL, Labels, metadata_pairs, put_metadata};
+use logmesh_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use self::cells::{Text, redact_copy};
+use self::condition::Condition;
 use self::password::{FORMER_PASSWORD, PASSWORD, short_regexes};
 use self::pattern::Pattern;
 pub use self::pattern::Preset;
 
 /// A rule as an operator writes it. Its JSON is the value of a policy. Unknown fields are errors, because a node that
-/// ignores a condition would drop too much.
+/// ignores a condition would drop too much. Such a node ignores the whole rule, so a later field is left out unless it is set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Definition {
@@ -37,6 +44,15 @@ pub struct Definition {
     pub preset: Option<Preset>,
     /// The text that replaces a match. `None` for `[redacted]`.
     pub replacement: Option<String>,
+    /// The search from which `filter` was made. Without a filter, [`Rule::new`] translates it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub words: Option<String>,
+    /// Stages of LogQL that a record must pass.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub filter: Option<String>,
+    /// The number of matching records for each one that a sample keeps.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub one_in: Option<u32>,
 }
 
 /// The effect of a rule.
@@ -45,6 +61,8 @@ pub struct Definition {
 pub enum Action {
     /// Discards records whose line matches.
     Drop,
+    /// Discards all but a share of the records that match.
+    Sample,
     /// Replaces matches in lines, metadata values and label values.
     Redact,
 }
@@ -56,8 +74,13 @@ pub struct Rule {
     pub name: String,
     /// The rule as nodes store it.
     pub definition: Definition,
+    /// See [`idle::id`].
+    pub(crate) id: String,
     selector: Option<StreamMatcher>,
     pattern: Option<Pattern>,
+    condition: Option<Condition>,
+    /// The labels and fields that `condition` tests.
+    tested: Vec<String>,
 }
 
 impl Definition {
@@ -67,6 +90,44 @@ impl Definition {
             true => Self { regex: None, preset: Some(Preset::Password), ..self },
             false => self,
         }
+    }
+
+    /// Returns the filter for a search in words.
+    pub(crate) fn filter_for(words: &str) -> Result<String, String> {
+        condition::translate(words)
+    }
+
+    /// Tells whether the rule has a filter or samples. Release 393e3fe ignores such a rule.
+    pub(crate) fn filters_or_samples(&self) -> bool {
+        self.filter.is_some() || self.one_in.is_some()
+    }
+
+    /// Returns the names that the filter reads, or `None` if it is invalid or may read any.
+    pub(crate) fn tested_names(&self) -> Option<Vec<String>> {
+        self.filter.as_deref().map_or(Some(Vec::new()), condition::tested_names)
+    }
+
+    /// Fails unless the fields suit the action.
+    fn check(&self, has_matchers: bool) -> Result<(), String> {
+        let has_pattern = self.regex.is_some() || self.preset.is_some();
+        let why = match (self.action, &self.replacement, self.one_in) {
+            (Action::Redact, ..) if !has_pattern => "a rule that redacts needs a regex or a preset",
+            (Action::Redact, ..) if self.filter.is_some() => "a rule that redacts has neither words nor a filter",
+            (Action::Redact, Some(text), _) if !(1..=TEXT_BYTES_MAX).contains(&text.len()) => {
+                &format!("a replacement must have 1 to {TEXT_BYTES_MAX} bytes")
+            }
+            (Action::Drop | Action::Sample, Some(_), _) => "a rule that drops has no replacement",
+            (Action::Drop | Action::Redact, _, Some(_)) => "only a rule that samples has one_in",
+            (Action::Sample, _, one_in) if one_in.is_none_or(|rate| !(2..=sample::ONE_IN_MAX).contains(&rate)) => {
+                &format!("a sample keeps one in 2 to {} records (one_in)", sample::ONE_IN_MAX)
+            }
+            (Action::Drop | Action::Sample, ..) if !has_matchers && !has_pattern && self.filter.is_none() => &format!(
+                "this rule would {} all records; add words, a selector, a regex or a preset",
+                self.action.name()
+            ),
+            (Action::Drop | Action::Sample | Action::Redact, ..) => return Ok(()),
+        };
+        Err(why.to_owned())
     }
 
     /// Returns the value of the policy, which has only the fields that are set.
@@ -91,8 +152,14 @@ impl Action {
     pub fn name(self) -> &'static str {
         match self {
             Self::Drop => "drop",
+            Self::Sample => "sample",
             Self::Redact => "redact",
         }
+    }
+
+    /// Tells whether a rule with this action discards records.
+    pub(crate) fn drops(self) -> bool {
+        self != Self::Redact
     }
 }
 
@@ -103,26 +170,26 @@ impl Rule {
         if !(1..=TEXT_BYTES_MAX).contains(&name.len()) || !name.bytes().all(in_name) {
             return Err(format!("the name of a rule must have 1 to {TEXT_BYTES_MAX} letters, digits or -_."));
         }
-        let definition = definition.expanded();
+        let mut definition = definition.expanded();
+        if let Some(words) = &definition.words {
+            if words.len() > WORDS_BYTES_MAX {
+                return Err(format!("words: they have more than {WORDS_BYTES_MAX} bytes"));
+            }
+            definition.filter = Some(definition.filter.take().map_or_else(|| Definition::filter_for(words), Ok)?);
+        }
         let selector = definition.selector.as_deref().map(parse_selector).transpose();
-        let selector = selector.map_err(|error| format!("selector: {error}"))?;
+        let selector = selector.map_err(|error| format!("selector: {error}; {ONLY_LABELS}"))?;
         let pattern = match (&definition.regex, definition.preset) {
             (Some(_), Some(_)) => return Err("a rule has either a regex or a preset; add two rules".to_owned()),
             (Some(regex), None) => Some(Pattern::new(regex)?),
             (None, preset) => preset.map(Pattern::of_preset),
         };
         let has_matchers = selector.as_ref().is_some_and(|selector| !selector.selector().matchers.is_empty());
-        match (definition.action, &pattern, &definition.replacement) {
-            (Action::Redact, None, _) => Err("a rule that redacts needs a regex or a preset".to_owned()),
-            (Action::Redact, _, Some(text)) if !(1..=TEXT_BYTES_MAX).contains(&text.len()) => {
-                Err(format!("a replacement must have 1 to {TEXT_BYTES_MAX} bytes"))
-            }
-            (Action::Drop, _, Some(_)) => Err("a rule that drops has no replacement".to_owned()),
-            (Action::Drop, None, _) if !has_matchers => {
-                Err("this rule would drop all records; add a selector, a regex or a preset".to_owned())
-            }
-            (Action::Drop | Action::Redact, ..) => Ok(Self { name: name.to_owned(), definition, selector, pattern }),
-        }
+        definition.check(has_matchers)?;
+        let condition = definition.filter.as_deref().map(Condition::new).transpose()?;
+        let tested =
+            definition.tested_names().ok_or("filter: a template in a rule must name the labels that it reads")?;
+        Ok(Self { name: name.to_owned(), id: idle::id(name), definition, selector, pattern, condition, tested })
     }
 
     /// Returns log queries for the lines that the rule matches and has not redacted, if LogQL can express it.
@@ -134,12 +201,16 @@ impl Rule {
     }
 
     fn query(&self, regex: Option<&str>) -> Option<String> {
-        let Definition { action, preset: None, .. } = &self.definition else { return None };
+        let Definition { action: action @ (Action::Drop | Action::Redact), preset: None, .. } = &self.definition else {
+            return None;
+        };
         let quoted = |text: &str| if text.contains('`') { format!("{text:?}") } else { format!("`{text}`") };
         let mut filters = regex.map(|regex| format!(" |~ {}", quoted(regex))).unwrap_or_default();
         if *action == Action::Redact {
             filters += &format!(" != {}", quoted(self.replacement()));
         }
+        // A query also returns the lines for which a stage fails.
+        filters.extend(self.definition.filter.iter().map(|filter| format!(" {filter} | __error__=\"\"")));
         let own = self.selector.as_ref().map_or_else(|| "{}".to_owned(), ToString::to_string);
         // A query must require a label.
         let narrowed = format!("{{service_name=~\".+\"{}{}", if own == "{}" { "" } else { ", " }, &own[1..]);
@@ -149,6 +220,14 @@ impl Rule {
     /// Returns the streams to which the rule applies, or `None` for all.
     pub(crate) fn selector(&self) -> Option<&StreamMatcher> {
         self.selector.as_ref()
+    }
+
+    /// Tells whether the rule applies to a stream. If that depends on an unknown label, redacting too much is better than
+    /// leaking or losing a record.
+    fn applies_to(&self, labels: &Labels) -> bool {
+        let known = |name: &str| known_value(name, |name| labels.value(name));
+        let decision = self.selector.as_ref().map_or(Some(true), |selector| selector.decide(known));
+        decision.unwrap_or(self.definition.action == Action::Redact) && self.tested.iter().all(|it| known(it).is_some())
     }
 
     fn replacement(&self) -> &str {
@@ -176,21 +255,37 @@ impl Rule {
 /// Applies the rules of a tenant to records, and counts their effects. Selectors and drop rules see a record as it was
 /// sent. Then the other rules redact it, in order.
 pub struct Filter<'a> {
-    /// The rules, each with the number of records that it has dropped or changed.
-    rules: Vec<(Arc<Rule>, u64)>,
+    rules: Vec<Applied>,
+    /// The compiled filter of each rule that has needed it.
+    predicates: Vec<Option<Predicate>>,
     limits: &'a Limits,
+}
+
+/// The effect of a rule on some records.
+pub struct Applied {
+    /// The rule.
+    pub rule: Arc<Rule>,
+    /// Number of records that it has dropped or changed.
+    pub records: u64,
+    /// Whether it drops or samples, and a record has matched.
+    pub(crate) has_matched: bool,
 }
 
 /// The rules of one stream, as indexes in its [`Filter`].
 #[derive(Default)]
 pub struct StreamRules {
+    /// The rules that drop, followed by those that sample, the smallest sample first.
     drops: Vec<usize>,
+    /// The labels as they were sent. Set if one of `drops` has a filter or samples.
+    labels: Option<Labels>,
     /// Each index comes with whether the rule has changed the labels.
     redactions: Vec<(usize, bool)>,
 }
 
 /// The content of a record.
 pub struct Content<'a> {
+    /// The time.
+    pub timestamp: Timestamp,
     /// Canonical metadata bytes.
     pub metadata: Cow<'a, [u8]>,
     /// The log line.
@@ -201,26 +296,21 @@ impl<'a> Filter<'a> {
     /// Returns `None` if no rule applies to `tenant`. Redacted records stay within `limits`.
     pub fn new(rules: &[Arc<Rule>], tenant: &str, limits: &'a Limits) -> Option<Self> {
         let own = rules.iter().filter(|rule| rule.definition.tenant.as_ref().is_none_or(|name| name == tenant));
-        let rules: Vec<_> = own.map(|rule| (rule.clone(), 0)).collect();
-        (!rules.is_empty()).then_some(Self { rules, limits })
+        let rules: Vec<_> = own.map(|rule| Applied { rule: rule.clone(), records: 0, has_matched: false }).collect();
+        let predicates = rules.iter().map(|_| None).collect();
+        (!rules.is_empty()).then_some(Self { rules, predicates, limits })
     }
 
     /// Returns whether any of the rules redacts.
     pub(crate) fn redacts(&self) -> bool {
-        self.rules.iter().any(|(rule, _)| rule.definition.action == Action::Redact)
+        self.rules.iter().any(|applied| applied.rule.definition.action == Action::Redact)
     }
 
     /// Returns the redacted labels of a stream, and the rules for its records.
     pub fn stream(&self, labels: &Labels) -> (Labels, StreamRules) {
         let mut pairs: Vec<_> = labels.iter().map(|(name, value)| (name, Cow::from(value))).collect();
         let mut rules = StreamRules::default();
-        for (at, (rule, _)) in self.rules.iter().enumerate() {
-            let decide =
-                |selector: &StreamMatcher| selector.decide(|name| known_value(name, |name| labels.value(name)));
-            // If the match depends on an unknown label, redacting too much is better than leaking or losing a record.
-            if !rule.selector.as_ref().map_or(Some(true), decide).unwrap_or(rule.definition.action == Action::Redact) {
-                continue;
-            }
+        for (at, Applied { rule, .. }) in self.rules.iter().enumerate().filter(|(_, it)| it.rule.applies_to(labels)) {
             let redact = |changed, (name, value): &mut (&str, Cow<'_, str>)| {
                 let mut spare_bytes = self.limits.label_value_bytes_max.saturating_sub(value.len());
                 // The id of a forwarder is random, so a rule for numbers would change it by chance.
@@ -229,32 +319,71 @@ impl<'a> Filter<'a> {
                 (!is_id && rule.redact(Some(name), value, &mut spare_bytes)) || changed
             };
             match rule.definition.action {
-                Action::Drop => rules.drops.push(at),
+                Action::Drop | Action::Sample => rules.drops.push(at),
                 Action::Redact => rules.redactions.push((at, pairs.iter_mut().fold(false, redact))),
             }
         }
+        let definition = |at: &usize| &self.rules[*at].rule.definition;
+        rules.drops.sort_by_key(|at| definition(at).one_in.map(Reverse));
+        rules.labels = rules.drops.iter().any(|at| definition(at).filters_or_samples()).then(|| labels.clone());
         (Labels::new(pairs.into_iter().map(|(name, value)| (name.to_owned(), value.into_owned()))), rules)
     }
 
     /// Returns the content to store, or `None` if a rule drops the record.
-    pub fn record<'r>(&mut self, rules: &StreamRules, content: Content<'r>) -> Option<Content<'r>> {
-        for at in &rules.drops {
-            let (rule, count) = &mut self.rules[*at];
-            if rule.pattern.as_ref().is_none_or(|pattern| pattern.is_match(&content.line)) {
-                *count += 1;
-                return None;
+    pub fn record<'r>(&mut self, rules: &StreamRules, mut content: Content<'r>) -> Option<Content<'r>> {
+        // No rule may see the rate that a forwarder has added.
+        let reads_metadata = rules.labels.is_some() || !rules.redactions.is_empty();
+        let mut one_in = if reads_metadata { sample::take_rate(&mut content.metadata) } else { None };
+        if let Some(at) = rules.drops.iter().copied().find(|at| self.matches(*at, rules, &content)) {
+            let applied = &mut self.rules[at];
+            applied.has_matched = true;
+            match (applied.rule.definition.one_in, &rules.labels) {
+                // A second decision would make the rate wrong if the line was redacted after the first.
+                (Some(_), _) if one_in.is_some() => {}
+                (Some(rate), Some(labels)) if sample::keeps(rate, labels, &content) => one_in = Some(rate),
+                _ => {
+                    applied.records += 1;
+                    return None;
+                }
             }
         }
-        Some(if rules.redactions.is_empty() { content } else { self.redact(rules, content) })
+        let mut kept = if rules.redactions.is_empty() { content } else { self.redact(rules, content) };
+        one_in.into_iter().for_each(|one_in| sample::put_rate(&mut kept.metadata, one_in));
+        Some(kept)
     }
 
-    fn redact<'r>(&mut self, rules: &StreamRules, Content { metadata, mut line }: Content<'r>) -> Content<'r> {
+    fn matches(&mut self, at: usize, rules: &StreamRules, content: &Content<'_>) -> bool {
+        let rule = &self.rules[at].rule;
+        if !rule.pattern.as_ref().is_none_or(|pattern| pattern.is_match(&content.line)) {
+            return false;
+        }
+        let (Some(condition), Some(labels)) = (&rule.condition, &rules.labels) else { return true };
+        let predicate = self.predicates[at].get_or_insert_with(|| condition.lend());
+        predicate.accepts(labels, &content.metadata, &content.line) && !self.was_redacted(rules, labels, content)
+    }
+
+    /// Tells whether a forwarder may have redacted a record. It has then kept the record for its whole text, in which a filter
+    /// such as `!= "ann@example.org"` may have found an exception.
+    fn was_redacted(&self, rules: &StreamRules, labels: &Labels, content: &Content<'_>) -> bool {
+        let is_in_record = |text: &str| {
+            let values = metadata_pairs(&content.metadata).into_iter().chain(labels.iter()).map(|(_, value)| value);
+            values.chain([&*content.line]).any(|value| value.contains(text))
+        };
+        let mut replacements = rules.redactions.iter().map(|(at, _)| self.rules[*at].rule.replacement());
+        labels.value(ID_LABEL).is_some() && replacements.any(is_in_record)
+    }
+
+    fn redact<'r>(
+        &mut self,
+        rules: &StreamRules,
+        Content { timestamp, metadata, mut line }: Content<'r>,
+    ) -> Content<'r> {
         let (sent_pairs, sent_line) = (metadata_pairs(&metadata), line.clone());
         let mut pairs: Vec<_> = sent_pairs.iter().map(|(name, value)| (*name, Cow::from(*value))).collect();
         let mut line_spare_bytes = self.limits.line_bytes_max.saturating_sub(line.len());
         let mut metadata_spare_bytes = self.limits.metadata_bytes_max.saturating_sub(metadata.len());
         for &(at, mut changed) in &rules.redactions {
-            let (rule, count) = &mut self.rules[at];
+            let Applied { rule, records, .. } = &mut self.rules[at];
             changed |= rule.redact(None, &mut line, &mut line_spare_bytes);
             pairs
                 .iter_mut()
@@ -265,18 +394,23 @@ impl<'a> Filter<'a> {
                     redact_copy(line, Text { sent, text, spare_bytes: &mut metadata_spare_bytes }, rule.replacement());
                 }
             }
-            *count += u64::from(changed);
+            *records += u64::from(changed);
         }
         if pairs.iter().all(|(_, value)| matches!(value, Cow::Borrowed(_))) {
-            return Content { metadata, line };
+            return Content { timestamp, metadata, line };
         }
         let mut redacted = Vec::new();
         pairs.iter().for_each(|(name, value)| put_metadata(&mut redacted, name, value));
-        Content { metadata: redacted.into(), line }
+        Content { timestamp, metadata: redacted.into(), line }
     }
 
-    /// Returns each rule with the number of records that it has dropped or changed.
-    pub fn finish(self) -> Vec<(Arc<Rule>, u64)> {
+    /// Returns the effect of each rule.
+    pub fn finish(self) -> Vec<Applied> {
+        for (applied, predicate) in self.rules.iter().zip(self.predicates) {
+            if let (Some(condition), Some(predicate)) = (&applied.rule.condition, predicate) {
+                condition.take_back(predicate);
+            }
+        }
         self.rules
     }
 }
@@ -287,82 +421,7 @@ pub(crate) const PREFIX: &str = "rule/";
 const REPLACEMENT: &str = "[redacted]";
 /// Maximum bytes of a name or a replacement.
 const TEXT_BYTES_MAX: usize = 64;
+const ONLY_LABELS: &str = "it has only labels of streams, and the words or the filter of a rule test lines";
 
 #[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    fn rule(definition: Value) -> Result<Arc<Rule>, String> {
-        Rule::new("r", serde_json::from_value(definition).map_err(|error| error.to_string())?).map(Arc::new)
-    }
-
-    #[test]
-    fn invalid_rules_are_refused() {
-        for (definition, why) in [
-            (json!({"action": "drop"}), "all records"),
-            (json!({"action": "drop", "selector": "{}"}), "selector"),
-            (json!({"action": "drop", "regex": "debug|"}), "empty text"),
-            (json!({"action": "drop", "regex": "a", "unless": "b"}), "unknown field"),
-            (json!({"action": "redact"}), "needs a regex"),
-            (json!({"action": "redact", "regex": "("}), "unclosed"),
-            (json!({"action": "redact", "regex": r"\w{900}"}), "size limit"),
-            (json!({"action": "redact", "regex": "a", "replacement": ""}), "1 to 64"),
-        ] {
-            let error = rule(definition).unwrap_err();
-            assert!(error.contains(why), "{error}");
-        }
-    }
-
-    #[test]
-    fn a_rule_becomes_a_query_unless_logql_lacks_its_pattern() {
-        for (definition, query) in [
-            (json!({"action": "drop", "selector": "{a=`b`}"}), Some(r#"{a="b"}"#)),
-            (json!({"action": "drop", "selector": "{a!=`b`}"}), Some(r#"{service_name=~".+", a!="b"}"#)),
-            (json!({"action": "redact", "regex": r"a\S"}), Some(r#"{service_name=~".+"} |~ `a\S` != `[redacted]`"#)),
-            (json!({"action": "redact", "regex": "(?x) a"}), None),
-            (json!({"action": "redact", "preset": "card"}), None),
-        ] {
-            assert_eq!(rule(definition).unwrap().queries(), query.map(|query| vec![query.to_owned()]));
-        }
-    }
-
-    #[test]
-    fn the_preset_for_passwords_is_stored_as_a_regex() {
-        let rule = rule(json!({"action": "redact", "preset": "password"})).unwrap();
-        assert_eq!(rule.definition.to_json(), json!({"action": "redact", "regex": *PASSWORD}).to_string());
-        assert_eq!(rule.definition.clone().abbreviated().preset, Some(Preset::Password));
-        assert!(rule.queries().unwrap().iter().all(|query| query.len() <= logmesh_protocol::deletion::QUERY_BYTES_MAX));
-        let former = self::rule(json!({"action": "redact", "regex": *FORMER_PASSWORD})).unwrap();
-        assert_eq!(former.definition, rule.definition);
-    }
-
-    #[test]
-    fn a_cell_is_redacted_in_its_line_and_in_its_field() {
-        for pattern in [json!({"preset": "password"}), json!({"regex": "^ann,(?P<secret>[^,]+)"})] {
-            let mut definition = pattern;
-            definition["action"] = "redact".into();
-            let (rules, limits) = ([rule(definition).unwrap()], Limits::default());
-            let mut filter = Filter::new(&rules, "t", &limits).unwrap();
-            let (stream, mut metadata) = (filter.stream(&Labels::default()).1, Vec::new());
-            [("password", "hunter2"), ("n", "2")].iter().for_each(|(name, it)| put_metadata(&mut metadata, name, it));
-            let kept =
-                filter.record(&stream, Content { metadata: metadata.into(), line: "ann,hunter2,".into() }).unwrap();
-            assert_eq!(kept.line, "ann,[redacted],");
-            assert_eq!(metadata_pairs(&kept.metadata)[..], [("password", "[redacted]"), ("n", "2")]);
-        }
-    }
-
-    #[test]
-    fn a_redacted_line_stays_within_the_limit() {
-        let limits = Limits { line_bytes_max: 12, ..Limits::default() };
-        let rules = [rule(json!({"action": "redact", "regex": "x"})).unwrap()];
-        let mut filter = Filter::new(&rules, "t", &limits).unwrap();
-        let (_, stream) = filter.stream(&Labels::default());
-        for (line, expected) in [("a x", "a [redacted]"), ("x x", "* *")] {
-            let content = Content { metadata: Cow::default(), line: line.into() };
-            assert_eq!(filter.record(&stream, content).unwrap().line, expected);
-        }
-    }
-}
+mod tests;

@@ -11,6 +11,7 @@ mod catch_up;
 mod cluster_events;
 mod collect;
 mod contacts;
+mod costs;
 mod descriptors;
 mod drain;
 mod erasure;

@@ -12,11 +12,14 @@
 mod runner;
 mod tokens;
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use logmesh_base::time::{TimeRange, Timestamp};
+use regex::Regex;
 use serde::{Deserialize, Serialize};
 
 pub use runner::PatternRunner;
@@ -289,6 +292,15 @@ impl Cluster {
                 *token = Token::Any;
             }
         }
+    }
+}
+
+impl Pattern {
+    /// Returns the text for the filter `|>`, which allows neither `<name>` nor two captures in a row.
+    pub fn for_filter(&self) -> Cow<'_, str> {
+        static CAPTURES: LazyLock<Regex> =
+            LazyLock::new(|| Regex::new("(<[A-Za-z_][A-Za-z0-9_]*>)+").expect("the expression is valid"));
+        CAPTURES.replace_all(&self.pattern, ANY)
     }
 }
 

@@ -41,6 +41,8 @@ pub struct Report {
     pub has_receipts: bool,
     /// The [`Terms::digest`] that it knows.
     pub terms: String,
+    /// The ids of the rules that have recently dropped or sampled its records. `None` from an older release.
+    pub matched_rules: Option<Vec<String>>,
 }
 
 /// The answer of a member on all three routes. Has no `Debug`, because it can contain a credential.

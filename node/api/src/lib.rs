@@ -7,6 +7,7 @@ pub mod alerts;
 pub mod archive;
 pub mod baselines;
 pub mod changes;
+pub mod costs;
 pub mod deletions;
 pub mod explain;
 pub mod export;

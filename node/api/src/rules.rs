@@ -1,4 +1,4 @@
-//! The rules that drop and redact records.
+//! The rules that drop, sample and redact records.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,9 @@ pub struct ListedRule {
     pub rule: Value,
     /// Number of records that the rule has dropped or changed on this node since its start.
     pub records: u64,
+    /// For how many days a rule that drops or samples has matched nothing on any node or forwarder, if these are three or more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle_days: Option<u64>,
 }
 
 /// The recent records of a tenant on one node: those since the rules that drop last changed, for up to about an hour.
@@ -40,6 +43,11 @@ impl Drops {
         let dropped = u128::from(self.dropped());
         dropped > 0 && 100 * dropped >= NEARLY_ALL_PERCENT * (dropped + u128::from(self.passed))
     }
+}
+
+/// Returns the sentence about a rule that has [matched nothing](ListedRule::idle_days).
+pub fn describe_idle(name: &str, days: u64) -> String {
+    format!("rule {name} has matched nothing for {days} days; correct it or remove it")
 }
 
 /// The share of dropped records from which `logmesh status` reports a problem. A guess.

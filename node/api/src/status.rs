@@ -43,6 +43,8 @@ pub struct Status {
     pub policy_count: usize,
     /// The names of the rules that drop records of the client's tenants.
     pub drop_rules: Vec<String>,
+    /// Those of them that have matched nothing for three days or more, with the number of days.
+    pub idle_rules: std::collections::BTreeMap<String, u64>,
     /// The recent effect of these rules on this node, by tenant.
     pub drops: Vec<super::rules::Drops>,
     /// The rules and receivers of the client's tenants.

@@ -40,6 +40,11 @@ pub fn human_duration(duration: Duration) -> String {
     }
 }
 
+/// Quotes a text for a shell.
+pub fn shell_word(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
 /// Returns a finding of a comparison as a sentence.
 pub fn describe(finding: &Finding) -> String {
     let Finding { field, change, measure, selection, baseline, .. } = finding;

@@ -54,7 +54,9 @@ fn try_rule(host: &Host, rule: &ListedRule) -> Result<Effect, String> {
         return Err("the rule is too large for an invitation".to_owned());
     }
     let client = host.client().map_err(|error| error.to_string())?;
-    let effect = Request::Post(PATH, &parameters(&rule.name, &rule.rule)).preview(&client, &[(EXAMINE_HEADER, "all")]);
+    let owned = parameters(&rule.name, &rule.rule);
+    let borrowed = Vec::from_iter(owned.iter().map(|(name, value)| (*name, value.as_str())));
+    let effect = Request::Post(PATH, &borrowed).preview(&client, &[(EXAMINE_HEADER, "all")]);
     effect.map_err(|error| error.to_string())?.ok_or_else(|| "the running node has an older release".to_owned())
 }
 

@@ -1,6 +1,6 @@
 //! The part of `logmesh status` about rules that drop records.
 
-use logmesh::api::rules::Drops;
+use logmesh::api::rules::{Drops, describe_idle};
 
 use super::super::output::{human_count, printable};
 use super::{Mesh, called};
@@ -12,6 +12,8 @@ pub(super) fn show(mesh: &Mesh) -> String {
     }
     let verb = if mesh.drop_rules.len() == 1 { "drops" } else { "drop" };
     let mut text = format!("rules     {} {verb} records\n", printable(&mesh.drop_rules.join(", ")));
+    let idle = mesh.idle_rules.iter().map(|(name, days)| printable(&describe_idle(name, *days)));
+    text.extend(idle.map(|sentence| format!("          {sentence}\n")));
     let losing = mesh.drops.iter().filter(|drops| drops.dropped() > 0);
     text.extend(losing.map(|drops| format!("          {}\n", describe(drops))));
     text

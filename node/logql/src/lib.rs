@@ -59,7 +59,8 @@ pub use parser::{
 pub use partial::{Entry, Pane, Partial, SeriesPart};
 pub use phrase::Phrase;
 pub use pipeline::{
-    ERROR, ERROR_DETAILS, FIELDS_MAX, FieldLimit, KeyedValue, LineTest, RowLabels, keyed_values, push_sanitized,
+    ERROR, ERROR_DETAILS, FIELDS_MAX, FieldLimit, KeyedValue, LineTest, RowLabels, keyed_values, needed_labels,
+    push_sanitized,
 };
 pub use plan::{
     CELLS_MAX, CUTS_MAX, Cuts, Direction, ENTRIES_BYTES_MAX, INNER_SERIES_MAX, PANES_MAX, POINTS_MAX, Part, PartScan,

@@ -172,6 +172,11 @@ impl Pipeline {
         Selection::Some(found)
     }
 
+    /// Like [`Pipeline::select`], for one line.
+    pub(crate) fn selects(&self, line: &[u8]) -> bool {
+        self.line_tests.iter().all(|test| test.matches(line))
+    }
+
     /// Returns whether [`Pipeline::keeps`] needs the metadata of these rows.
     pub(crate) fn needs_metadata(&self, rows: &Rows) -> bool {
         match self.wanted_metadata.only() {
@@ -227,6 +232,13 @@ impl Pipeline {
     pub(crate) fn doubts_excerpt(&self) -> bool {
         self.reads_changed_line && self.scratch.format_failed
     }
+}
+
+/// Returns the names of the labels that stages read, or `None` if a template is invalid or may read any.
+pub fn needed_labels(stages: &[Stage]) -> Option<Vec<String>> {
+    let mut needed = NeededLabels::default();
+    stages.iter().try_for_each(|stage| needed.add(stage)).ok()?;
+    (!needed.all).then_some(needed.names)
 }
 
 /// Returns the number of stages that see the stored line.

@@ -50,6 +50,11 @@ impl Predicate {
         found.retain(|row| self.filters.keeps(rows, &stream.labels, *row));
         found
     }
+
+    /// Returns whether a record passes the stages without an error. Templates do not see its time.
+    pub fn accepts(&mut self, stream: &Labels, metadata: &[u8], line: &str) -> bool {
+        self.filters.accepts(stream, metadata, line.as_bytes())
+    }
 }
 
 #[cfg(test)]

@@ -72,6 +72,18 @@ impl RowPipeline {
         self.pipeline.line(stored)
     }
 
+    /// Returns whether a line that is not stored passes all stages without an error.
+    pub(crate) fn accepts(&mut self, stream: &Labels, metadata: &[u8], line: &[u8]) -> bool {
+        if !self.pipeline.selects(line) {
+            return false;
+        }
+        self.pipeline.set_metadata(&mut self.metadata, stream, metadata);
+        self.fields.clear();
+        let (metadata, fields, timestamp) = (&self.metadata, &mut self.fields, Timestamp::default());
+        self.pipeline.keeps(line, &mut RowLabels { stream, metadata, fields, timestamp })
+            && self.fields.error().is_none()
+    }
+
     fn run<'a>(&'a mut self, rows: &Rows, stream: &'a Labels, row: usize) -> (bool, RowLabels<'a>) {
         self.metadata.set_metadata(stream, rows.metadata_of(row));
         self.fields.clear();

@@ -82,6 +82,8 @@ pub const ABSENT: &str = "absent";
 pub const FORMER: &str = "former";
 /// The fact of a member that has not yet seen all copies of its segments after the loss of another.
 pub const REPAIRING: &str = "repairing";
+/// The fact that says when the disk is full. A node that has it also knows the filters and samples of rules.
+pub const OUTLOOK: &str = "outlook";
 /// The fact that [`erases_texts`] asks for.
 pub const ERASES_TEXTS: &str = "erases_texts";
 /// The fact that [`lacks_pagers`] asks for.

@@ -6,6 +6,7 @@ use logmesh_protocol::mesh_settings::MeshSetting;
 use logmesh_protocol::replica::{ClassError, ClassStatus, Replica, confirmation_key};
 use logmesh_protocol::retention::{DEFAULT_NAME, Definitions, used_key};
 use logmesh_protocol::segment::Class;
+use logmesh_protocol::time::Now;
 use logmesh_query::baselines;
 use logmesh_runtime::announce::{Seen, knows_mesh_settings};
 use logmesh_runtime::config::read_mesh_setting;
@@ -15,7 +16,7 @@ use thiserror::Error;
 
 use super::subject::{Subject, parse_terms};
 use crate::app::App;
-use crate::rules::PREFIX;
+use crate::rules::{Definition, PREFIX, idle};
 
 /// A new value of a subject.
 #[derive(Clone, Debug)]
@@ -96,12 +97,9 @@ impl Change {
                 Ok(baselines::choose(&app.policies, tenant, name, value).await?)
             }
             (Subject::Assignment { tenant, .. }, Some(class)) => write_assignment(app, &key, tenant, class).await,
-            (Subject::Rule { .. } | Subject::Limit { .. }, Some(value)) => {
-                Ok(app.policies.put(&key, value.to_owned(), None).await?)
-            }
-            (Subject::Rule { .. } | Subject::Limit { .. } | Subject::Assignment { .. }, None) => {
-                Ok(app.policies.remove(&key).await?)
-            }
+            (Subject::Rule { name }, _) => Ok(write_rule(app, key, idle::key(name), self.value.clone()).await?),
+            (Subject::Limit { .. }, Some(value)) => Ok(app.policies.put(&key, value.to_owned(), None).await?),
+            (Subject::Limit { .. } | Subject::Assignment { .. }, None) => Ok(app.policies.remove(&key).await?),
         }
     }
 }
@@ -152,6 +150,19 @@ fn check_releases(app: &App) -> Result<(), ChangeError> {
         "node {} runs an older release, which refuses changed settings; upgrade it first",
         seen.called(*node)
     )))
+}
+
+/// Writes or removes a rule together with its [mark](idle).
+async fn write_rule(app: &App, key: String, mark: String, value: Option<String>) -> Result<(), PolicyError> {
+    let rows = move |replica: &Replica, now: Now| {
+        let (table, time) = (replica.policies(), replica.clock_status(now).certain);
+        let Some(value) = value else { return Ok([table.remove(&key), table.remove(&mark)].into_iter().flatten()) };
+        let drops = serde_json::from_str::<Definition>(&value).is_ok_and(|definition| definition.action.drops());
+        let is_new = drops && table.get(&key) != Some(&value);
+        let mark = table.put(&mark, idle::mark(now.timestamp), None, time).ok().filter(|_| is_new);
+        Ok::<_, PolicyError>([Some(table.put(&key, value, None, time)?), mark].into_iter().flatten())
+    };
+    app.policies.change(rows).await
 }
 
 /// Defines a class, or removes its definition. Nodes keep all records of a class that they do not know.

@@ -44,8 +44,11 @@ pub(super) async fn of(app: &App, change: &Change, depth: Depth) -> Result<Effec
         ..Effect::default()
     };
     if let Some(survey) = harm.survey {
-        let (impact, warnings) = survey.run(app).await;
-        (effect.impact, effect.warnings) = (Some(impact), warnings);
+        let surveyed = survey.run(app).await;
+        if let (Subject::Rule { name }, Some(text), Depth::Recent) = (&change.subject, after, depth) {
+            effect.notes.splice(..0, rule::explain(app, name, text, &surveyed).await);
+        }
+        (effect.impact, effect.warnings) = (Some(surveyed.impact), surveyed.warnings);
     }
     Ok(effect)
 }

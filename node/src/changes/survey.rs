@@ -31,6 +31,15 @@ pub(super) struct Survey {
     pub(super) criterion: Criterion,
 }
 
+/// The result of a survey.
+pub(super) struct Surveyed {
+    pub(super) impact: Impact,
+    /// The times of the records.
+    pub(super) range: TimeRange,
+    /// Sentences about what could not be examined.
+    pub(super) warnings: Vec<String>,
+}
+
 /// The records that a survey examines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Depth {
@@ -78,12 +87,13 @@ impl Survey {
         Self { outcome, tenant: tenant.map(str::to_owned), exempt: Vec::new(), depth: Depth::Recent, criterion }
     }
 
-    /// Returns the result, and sentences about what could not be examined.
-    pub(super) async fn run(&self, app: &App) -> (Impact, Vec<String>) {
+    /// Examines the records.
+    pub(super) async fn run(&self, app: &App) -> Surveyed {
         let mut run = Run { app, survey: self, began: Instant::now(), warnings: BTreeSet::new() };
         let mut impact = Impact { outcome: self.outcome.to_owned(), ..Impact::default() };
+        let mut last = None;
         for (scope, range) in self.depth.ranges(Clock::timestamp()) {
-            (impact.scope, impact.tenants) = (scope, run.all_tenants(range).await);
+            (impact.scope, impact.tenants, last) = (scope, run.all_tenants(range).await, Some(range));
             if !impact.tenants.is_empty() || run.began.elapsed() >= SAMPLING_MAX {
                 break;
             }
@@ -91,7 +101,7 @@ impl Survey {
         if self.tenant.is_none() && self.depth != Depth::Recent {
             run.note_archive(&mut impact).await;
         }
-        (impact, run.warnings.into_iter().collect())
+        Surveyed { impact, range: last.expect("each depth has a range"), warnings: run.warnings.into_iter().collect() }
     }
 }
 

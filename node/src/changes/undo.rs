@@ -100,7 +100,9 @@ fn must_stay(app: &App, record: &Record, subject: &Subject) -> bool {
 
 fn lasting_of_rule(added: Option<&str>) -> &'static str {
     match added.and_then(|text| serde_json::from_str::<Definition>(text).ok()).map(|definition| definition.action) {
-        Some(Action::Drop) => "Undo cannot bring back the records that the rule has dropped; they were never stored.",
+        Some(Action::Drop | Action::Sample) => {
+            "Undo cannot bring back the records that the rule has dropped; they were never stored."
+        }
         Some(Action::Redact) => "Undo cannot bring back the text that the rule has replaced; it was never stored.",
         None => "Records that were stored without the rule stay as they are; `logmesh delete` hides them.",
     }

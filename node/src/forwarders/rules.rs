@@ -10,7 +10,8 @@ use super::key::Identity;
 use crate::rules::{Definition, PREFIX};
 use logmesh_runtime::policies::PolicyTable;
 
-/// Returns the rules of a forwarder by name. Leaves out secret ones, and those for which `has_erased_text` holds.
+/// Returns the rules of a forwarder by name. Leaves out secret ones, those for which `has_erased_text` holds, and those whose
+/// filter tests a stamped label, which the forwarder would take for absent.
 pub(crate) fn for_host(
     table: &PolicyTable,
     identity: &Identity,
@@ -23,6 +24,13 @@ pub(crate) fn for_host(
             continue;
         }
         let Ok(mut rule) = serde_json::from_str::<Definition>(text) else { continue };
+        let is_stamped = |name: &String| {
+            let name = name.trim_start_matches("sent_").trim_end_matches("_extracted");
+            stamps.iter().any(|(stamped, _)| stamped == name)
+        };
+        if rule.tested_names().is_none_or(|names| names.iter().any(is_stamped)) {
+            continue;
+        }
         if let Some(selector) = rule.selector.take() {
             let Some(rest) = without_stamps(&selector, &stamps) else { continue };
             rule.selector = Some(rest);

@@ -332,6 +332,7 @@ impl Sender {
             has_stopped: false,
             has_receipts: self.outbox.receipt_members().next().is_some(),
             terms: self.session.terms().map(|terms| terms.digest.clone()).unwrap_or_default(),
+            matched_rules: Some(self.parts.shared.matches.recent(Clock::timestamp())),
         }
     }
 

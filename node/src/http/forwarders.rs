@@ -220,6 +220,7 @@ async fn take_key(app: &App, parts: &Parts, key: &Key, claims: &Claims) -> Resul
 fn apply(app: &App, identity: &Identity, report: &Report) {
     let now = Clock::timestamp();
     app.forwarders.roster.lock().update(&identity.claims, now, |row| row.apply(report, now));
+    app.intake.on_matched_elsewhere(report.matched_rules.as_deref());
 }
 
 async fn answer(app: &App, identity: &Identity, report: &Report, receipt: Option<u64>) -> Answer {

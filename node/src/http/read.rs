@@ -3,6 +3,7 @@
 mod about;
 mod client;
 mod compare;
+mod costs;
 mod counts;
 mod editing;
 mod experiment;
@@ -25,6 +26,7 @@ mod words;
 
 pub(super) use about::{build_info, config, drilldown_limits, format_query};
 pub(super) use compare::compare;
+pub(super) use costs::costs;
 pub(super) use counts::counts;
 pub(super) use editing::{check, complete};
 pub(super) use experiment::experiment;

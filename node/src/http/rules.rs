@@ -1,9 +1,10 @@
-//! `/logmesh/v1/rules`: lists, adds and removes the rules that drop and redact records on all nodes.
+//! `/logmesh/v1/rules`: lists, adds and removes the rules that drop, sample and redact records on all nodes.
 
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use logmesh_api::rules::ListedRule;
+use logmesh_runtime::clock::Clock;
 use serde_json::Value;
 
 use super::changes::{Kind, apply};
@@ -14,7 +15,7 @@ use super::sorted_json::SortedJson;
 use crate::app::{App, SharedApp};
 use crate::changes::{Author, Change, Subject};
 use crate::intake::run_blocking;
-use crate::rules::{Definition, PREFIX, Rule};
+use crate::rules::{Definition, PREFIX, Rule, idle};
 
 /// `GET /logmesh/v1/rules`
 pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Vec<ListedRule>> {
@@ -22,7 +23,7 @@ pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Vec<ListedR
     let rules = table.with_prefix(PREFIX).map(|(key, text)| {
         let (name, rule) = (&key[PREFIX.len()..], serde_json::from_str::<Value>(text).unwrap_or_default());
         let records = app.metrics.limits.rule_records(name, rule["action"].as_str().unwrap_or_default());
-        ListedRule { name: name.to_owned(), rule, records }
+        ListedRule { name: name.to_owned(), rule, records, idle_days: idle::days(&table, name, Clock::timestamp()) }
     });
     SortedJson(rules.collect())
 }
@@ -42,8 +43,9 @@ pub(super) async fn read_addition(app: &App, uri: &Uri) -> Result<Change, Refuse
     let params = Params::read(uri, &Bytes::new());
     let name = params.required("name")?.to_owned();
     limits::tenant(&params)?;
-    let definition: Definition = serde_json::from_value(params.others(&["name"]).into_iter().collect())
+    let definition = serde_json::from_value(params.others(&["name", "one_in"]).into_iter().collect())
         .map_err(|error| Refused::bad_request(format!("parameters: {error}")))?;
+    let definition = Definition { one_in: params.number("one_in")?, ..definition };
     let rule = run_blocking(move || Rule::new(&name, definition)).await?.map_err(Refused::bad_request)?;
     let subject = Subject::Rule { name: rule.name.clone() };
     match subject.value(app) {

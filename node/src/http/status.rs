@@ -12,7 +12,7 @@ use logmesh_protocol::version::Versions;
 use logmesh_protocol::{archive, placement};
 use logmesh_query::locked_out::LockedOut;
 use logmesh_runtime::announce::PeerRefusal;
-use logmesh_runtime::clock::rfc3339;
+use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::config::listen::setting_against;
 use logmesh_runtime::jobs::Phase;
 use logmesh_runtime::mesh;
@@ -24,6 +24,7 @@ use crate::app::App;
 use crate::auth::{Grant, Right};
 use crate::changes::HISTORY_PREFIX;
 use crate::forwarders::key;
+use crate::rules::idle;
 use crate::views;
 
 /// Returns the state as far as `grant` may see it, or `None` if the state machine has stopped.
@@ -52,11 +53,13 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
             .iter()
             .chain([&logmesh_query::saved_fields::PREFIX])
             .any(|prefix| key.starts_with(prefix))
+            && !key.starts_with(idle::PREFIX)
     };
     let policy_count = app.policies.table().with_prefix("").filter(|(key, _)| is_counted(key)).count();
     let (mut drop_rules, mut drops) = app.intake.drops();
     drop_rules.retain(|rule| rule.definition.tenant.as_ref().is_none_or(|tenant| grant.covers(tenant)));
     drops.retain(|drops| grant.covers(&drops.tenant));
+    let idle_days = |name: &String| Some((name.clone(), idle::days(&app.policies.table(), name, Clock::timestamp())?));
     let status = Status {
         node: app.node.to_string(),
         name: app.config.own.name.clone(),
@@ -74,6 +77,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         deletion_count,
         policy_count,
         drop_rules: drop_rules.iter().map(|rule| rule.name.clone()).collect(),
+        idle_rules: drop_rules.iter().filter_map(|rule| idle_days(&rule.name)).collect(),
         drops,
         alerts: receivers::delivery_of(app, |tenant| grant.covers(tenant)),
         collect: collection(app, grant),

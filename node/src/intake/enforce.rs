@@ -16,7 +16,7 @@ use tracing::error;
 use super::IntakeError;
 use super::drops::RecentDrops;
 use super::rewrite::{Edit, arrivals, rewrite};
-use crate::rules::{Action, Content, Definition, Filter, PREFIX, Rule, StreamRules};
+use crate::rules::{Applied, Content, Definition, Filter, PREFIX, Rule, StreamRules};
 
 /// The compiled rules of all tenants.
 pub(super) struct Rules(Mutex<Compiled>);
@@ -33,7 +33,7 @@ struct Compiled {
 pub(super) struct Effects {
     /// Whether the tenant has rules that redact.
     redacts: bool,
-    rules: Vec<(Arc<Rule>, u64)>,
+    rules: Vec<Applied>,
     /// Number of records that the rules have not dropped.
     passed: u64,
     /// The cause and the number of records for each label that became metadata.
@@ -95,9 +95,14 @@ impl Effects {
         self.moved.keys().cloned().collect()
     }
 
+    /// Returns the rules that drop or sample, and have matched.
+    pub(super) fn matched(&self) -> impl Iterator<Item = &Rule> {
+        self.rules.iter().filter(|applied| applied.has_matched).map(|applied| &*applied.rule)
+    }
+
     /// Counts the changes, and returns the warnings for the sender.
     pub(super) fn report(self, tenant: &Tenant, metrics: &Metrics) -> Vec<String> {
-        for (rule, records) in self.rules {
+        for Applied { rule, records, .. } in self.rules {
             metrics.limits.on_rule(&rule.name, rule.definition.action.name(), records);
         }
         let warn = |(label, (limit, records)): (String, _)| tenant.on_moved(limit, &label, records);
@@ -116,20 +121,25 @@ impl Rules {
 
     /// Counts the records that rules have dropped from a stored delivery, and returns their number.
     pub(super) fn count_drops(&self, tenant: &str, effects: &Effects) -> u64 {
-        let counts = || effects.rules.iter().filter(|(rule, _)| is_dropping(rule));
+        let counts = || effects.rules.iter().map(|it| (&it.rule, it.records)).filter(|(rule, _)| is_dropping(rule));
         if counts().next().is_some() {
             let compiled = &mut *self.0.lock();
             // A rule can be removed while a delivery is stored.
             let current = counts().filter(|(rule, _)| compiled.rules.iter().any(|known| Arc::ptr_eq(known, rule)));
-            compiled.drops.add(tenant, effects.passed, current.map(|(rule, records)| (rule.name.as_str(), *records)));
+            compiled.drops.add(tenant, effects.passed, current.map(|(rule, records)| (rule.name.as_str(), records)));
         }
         counts().map(|(_, records)| records).sum()
     }
 
     /// Returns the rules that drop records, and their recent effect on each tenant.
     pub(super) fn drops(&self) -> (Vec<Arc<Rule>>, Vec<Drops>) {
-        let rules = self.current().iter().filter(|rule| is_dropping(rule)).cloned().collect();
+        let rules = self.dropping();
         (rules, self.0.lock().drops.tenants())
+    }
+
+    /// Returns the rules that drop or sample records.
+    pub(super) fn dropping(&self) -> Vec<Arc<Rule>> {
+        self.current().iter().filter(|rule| is_dropping(rule)).cloned().collect()
     }
 
     /// Returns the rules of each table in the order of their names. Compiles new ones first, so no delivery passes a known
@@ -156,7 +166,7 @@ impl Rules {
 }
 
 fn is_dropping(rule: &Rule) -> bool {
-    rule.definition.action == Action::Drop
+    rule.definition.action.drops()
 }
 
 fn compile(known: &[Arc<Rule>], name: &str, text: &str) -> Result<Arc<Rule>, String> {

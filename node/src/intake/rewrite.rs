@@ -51,9 +51,9 @@ impl Output<'_> {
         let mut writer = ChunkWriter::with_capacity(bytes.len());
         for record in chunk.records().map(|record| record.expect(VALID)) {
             let (labels, stream) = &streams[record.stream as usize];
-            let sent =
-                Content { metadata: record.metadata.into(), line: str::from_utf8(record.line).expect(VALID).into() };
-            let Some(Content { metadata, line }) = edit.record(stream, sent) else { continue };
+            let line = str::from_utf8(record.line).expect(VALID).into();
+            let sent = Content { timestamp: record.timestamp, metadata: record.metadata.into(), line };
+            let Some(Content { metadata, line, .. }) = edit.record(stream, sent) else { continue };
             if writer.bytes_len() + labels.len() + metadata.len() + line.len() > self.limits.chunk_bytes_max {
                 self.close(std::mem::take(&mut writer))?;
             }

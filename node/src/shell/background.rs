@@ -41,6 +41,7 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     });
     jobs.spawn("format", app.clone(), |app| tasks::choose_format(app).boxed());
     jobs.spawn("usage", app.clone(), |app| usage::announce(app).boxed());
+    jobs.spawn("costs", app.clone(), |app| super::costs::announce(app).boxed());
     jobs.spawn("retention", app.clone(), |app| retention::watch(app).boxed());
     jobs.spawn("baselines", app.clone(), |app| quotes::remove(app).boxed());
     forwarders::start(app);

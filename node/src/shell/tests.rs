@@ -99,6 +99,7 @@ const JOBS: &[&str] = &[
     "close-listeners",
     "collect",
     "contacts",
+    "costs",
     "disk",
     "duties",
     "event-writer",

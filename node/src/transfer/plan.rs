@@ -185,6 +185,7 @@ const KINDS: &[(&str, Kind)] = &[
     ("history/", Kind::Merged("entries of the history")),
     ("limit/", Kind::Rewound("limits")),
     ("rule/", Kind::Rewound("rules")),
+    ("rule-matched/", Kind::Skipped),
     ("rule-group/", Kind::Rewound("groups of alerting rules")),
     ("receiver/", Kind::Rewound("receivers")),
     ("silence/", Kind::Rewound("silences")),

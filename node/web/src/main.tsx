@@ -8,6 +8,7 @@ import { Alerts } from "./alerts/view";
 import { Analysis } from "./analysis";
 import { Answer } from "./answer";
 import { theme } from "./canvas";
+import { Costs } from "./costs/view";
 import { Differences } from "./differences";
 import { checkEmpty, Empty, isEmpty } from "./empty";
 import { Experiments } from "./experiments/view";
@@ -81,6 +82,7 @@ function Header(): VNode {
         {link("logs", "Logs")}
         {link("alerts", "Alerts")}
         {link("experiments", "Experiments")}
+        {link("costs", "Costs")}
         {link("mesh", "Mesh")}
       </nav>
       <Views />
@@ -147,7 +149,7 @@ function Logs(): VNode {
 
 function View(): VNode {
   const logs = isEmpty.value ? <Empty /> : <Logs />;
-  return { logs, alerts: <Alerts />, experiments: <Experiments />, mesh: <Mesh /> }[place.value.view];
+  return { logs, alerts: <Alerts />, experiments: <Experiments />, costs: <Costs />, mesh: <Mesh /> }[place.value.view];
 }
 
 const Page = (): VNode => (

@@ -41,9 +41,11 @@ export const readCompareOptions = (read: (name: string) => string | null | undef
 
 /** What an address says. */
 export interface Place extends Search {
-  view: "logs" | "alerts" | "experiments" | "mesh";
+  view: "logs" | "alerts" | "experiments" | "costs" | "mesh";
   /** It has its own range, because an experiment lasts much longer than most searches. */
   experiment?: Design;
+  /** The range and the selector of the view of costs, as `since` and `query`. */
+  costs?: Record<string, string>;
   tab: "lines" | "patterns" | "chart";
   question: Question;
   /** Whether "What is different here?" is open. */
@@ -169,9 +171,10 @@ export function within({ range, step, bars }: Bars, selection: Range | null): Re
 export function readAddress(): Place {
   const params = new URLSearchParams(location.search);
   tenant.value = params.get("tenant") || (caller.value?.tenants?.[0] ?? "");
-  const views = ["alerts", "experiments", "mesh"] as const;
+  const views = ["alerts", "experiments", "costs", "mesh"] as const;
   const view = views.find(view => location.pathname.endsWith(`/${view}`)) ?? "logs";
   if (view === "experiments") return { ...placeOf(new URLSearchParams()), view, experiment: readDesign(params) };
+  if (view === "costs") return { ...placeOf(new URLSearchParams()), view, costs: Object.fromEntries(params) };
   return { ...placeOf(params), view };
 }
 
@@ -217,6 +220,7 @@ export function addressFor(of: Place): string {
     if (compare) for (const [name, value] of Object.entries(of.options ?? {})) params.set(name, value);
   }
   if (view === "experiments" && of.experiment) writeDesign(of.experiment, params);
+  if (view === "costs") for (const name of ["since", "query"]) if (of.costs?.[name]) params.set(name, of.costs[name]);
   if (tenant.value) params.set("tenant", tenant.value);
   const text = params.toString().replaceAll("%2F", "/").replaceAll("%3A", ":").replaceAll("%2C", ",");
   return `${view === "logs" ? "./" : view}${text ? `?${text}` : ""}`;
@@ -584,7 +588,7 @@ export async function recheck(): Promise<void> {
 }
 
 effect(() => {
-  const names = { logs: textOf(place.value), alerts: "Alerts", experiments: "Experiments", mesh: "Mesh" };
+  const names = { logs: textOf(place.value), alerts: "Alerts", experiments: "Experiments", costs: "Costs", mesh: "Mesh" };
   const name = names[place.value.view];
   document.title = name ? `${name} · Logmesh` : "Logmesh";
 });

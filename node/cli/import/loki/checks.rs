@@ -173,7 +173,7 @@ impl Mesh {
     fn effect_of(&self, ListedRule { name, rule, .. }: &ListedRule, query: Option<&LogExpr>) -> Option<String> {
         let applies = rule["tenant"].as_str().is_none_or(|tenant| tenant == self.tenant)
             && rule["selector"].as_str().is_none_or(|selector| decide(selector, query) != Some(false));
-        let verb = if rule["action"] == "drop" { "drops" } else { "changes" };
+        let verb = if rule["action"] == "redact" { "changes" } else { "drops" };
         applies.then(|| format!("the rule {name} {verb} the entries that it matches. If that is not wanted, `logmesh rules remove {name}`"))
     }
 

@@ -4,6 +4,7 @@ use std::num::NonZeroU32;
 
 use logmesh_api::alerts::groups::GroupSpec;
 use logmesh_api::alerts::preview;
+use logmesh_api::costs::{self, Costs};
 use logmesh_api::export::{EXPORT_PATH, Export, HOURS_PATH, Hours, ROWS_PATH};
 use logmesh_api::slices::SEARCH_PATH;
 use logmesh_api::status::{self, Member, Segment, Status};
@@ -57,6 +58,11 @@ fn searches() -> Vec<Operation> {
 fn counts() -> Vec<Operation> {
     let field = text("field", "A label, metadata, or a field that the query extracts.").required("service_name");
     vec![
+        query(costs::PATH, "count_costs", "Returns the amount of logs, and when the disks are full.")
+            .with(&RANGE)
+            .with(&[text("query", "A stream selector."), LIMIT, STRICT])
+            .with(&[typed::<u32>("patterns", "Maximum patterns, up to 50.")])
+            .gives(json::<Bare<Costs>>()),
         over_range("/logmesh/v1/counts/levels", "count_levels", "Counts lines by level and step.")
             .with(&[LOG, STEP, INTERIM])
             .gives(json_lines::<Slice<LevelCounts>>()),

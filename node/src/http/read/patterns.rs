@@ -1,13 +1,10 @@
 //! `patterns`: common patterns of log lines, and how often each occurs.
 
-use std::sync::LazyLock;
-
 use axum::extract::State;
 use axum::response::Response;
 use logmesh_analysis::miner::Pattern;
 use logmesh_logql::{self as logql, Expr};
 use logmesh_query::PatternsQuery;
-use regex::Regex;
 use serde_json::{Value, json};
 
 use super::super::refusal::Refused;
@@ -39,15 +36,13 @@ fn to_json(pattern: &Pattern, client: Client) -> Vec<Value> {
     let item = |text: &str, level: &str, samples| json!({ "pattern": text, "level": level, "samples": samples });
     let levels = pattern.levels.iter();
     if client.is_grafana() {
-        // Grafana uses the text as a filter, which allows neither `<name>` nor two captures in a row.
-        let text = CAPTURES.replace_all(&pattern.pattern, "<_>");
+        // Grafana uses the text as a filter.
+        let text = pattern.for_filter();
         levels.map(|(level, samples)| item(&text, level, samples)).collect()
     } else {
         levels.take(1).map(|(level, _)| item(&pattern.pattern, level, &pattern.samples)).collect()
     }
 }
 
-static CAPTURES: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new("(<[A-Za-z_][A-Za-z0-9_]*>)+").expect("the expression is valid"));
 /// Maximum patterns in an answer. Less frequent patterns are left out. A guess; no user interface shows this many.
 const PATTERNS_LIMIT: usize = 1_000;

@@ -1,0 +1,89 @@
+//! The filter of a rule: stages of LogQL that a record must pass. A rule stores LogQL instead of words, so that it keeps its
+//! meaning when the reading of words changes.
+
+use logmesh_analysis::words::{Words, all_streams, is_meant_as_logql};
+use logmesh_logql::{Expr, FieldLimit, LabelFilter, LogExpr, ParseError, Predicate, Stage, needed_labels, parse};
+use parking_lot::Mutex;
+
+/// A checked filter.
+#[derive(Debug)]
+pub(super) struct Condition {
+    log: LogExpr,
+    /// Compiled copies that no delivery uses. Each has buffers, and compiling one can take longer than a push.
+    spare: Mutex<Vec<Predicate>>,
+}
+
+impl Condition {
+    /// Checks stages such as `| json | status="200"`.
+    pub(super) fn new(filter: &str) -> Result<Self, String> {
+        let log = read(filter)?;
+        let is_template = |stage: &&Stage| matches!(stage, Stage::LineFormat(_) | Stage::LabelFormat(_));
+        let templates = String::from_iter(log.stages.iter().filter(is_template).map(Stage::to_string));
+        let mut names = templates.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+        if names.any(|name| ["now", "__timestamp__"].contains(&name)) {
+            return Err("filter: a template in a rule cannot read a time".to_owned());
+        }
+        let is_empty = |stage: &Stage| matches!(stage, Stage::LineFilter(filter) if filter.keeps_all());
+        if !log.stages.iter().any(|stage| stage.is_filter() && !is_empty(stage)) {
+            return Err("filter: it tests nothing, and therefore matches every line".to_owned());
+        }
+        let compiled = Predicate::new(&log, FieldLimit::Unnamed).map_err(|error| format!("filter: {error}"))?;
+        Ok(Self { log, spare: Mutex::new(vec![compiled]) })
+    }
+
+    /// Returns a compiled filter for one thread.
+    pub(super) fn lend(&self) -> Predicate {
+        let spare = self.spare.lock().pop();
+        spare.unwrap_or_else(|| Predicate::new(&self.log, FieldLimit::Unnamed).expect("it has compiled before"))
+    }
+
+    /// Keeps a result of [`Condition::lend`] for the next delivery.
+    pub(super) fn take_back(&self, predicate: Predicate) {
+        let mut spare = self.spare.lock();
+        if spare.len() < SPARE_MAX {
+            spare.push(predicate);
+        }
+    }
+}
+
+/// Returns the names of the labels and fields that a filter reads, or `None` if it is invalid or may read any.
+pub(super) fn tested_names(filter: &str) -> Option<Vec<String>> {
+    needed_labels(&read(filter).ok()?.stages)
+}
+
+fn read(filter: &str) -> Result<LogExpr, String> {
+    if filter.len() > FILTER_BYTES_MAX {
+        return Err(format!("filter: it has more than {FILTER_BYTES_MAX} bytes"));
+    }
+    match parse(&format!("{}\n{filter}", all_streams())) {
+        Ok(Expr::Log(log)) => Ok(log),
+        Err(error) if filter.trim_start().starts_with(['|', '!']) => {
+            Err(format!("filter: {}", ParseError { line: error.line.saturating_sub(1), ..error }))
+        }
+        Ok(Expr::Metric(_)) | Err(_) => {
+            Err("filter: expected stages without a selector, such as | json | status=\"200\"".to_owned())
+        }
+    }
+}
+
+/// Returns the filter for a search in words. It does not depend on any logs.
+pub(super) fn translate(words: &str) -> Result<String, String> {
+    if is_meant_as_logql(words) {
+        return Err("words: this is LogQL; give its selector as the selector, and its stages as the filter".to_owned());
+    }
+    let query = Words::read(words).and_then(|words| words.query(&all_streams(), |_| false));
+    let LogExpr { selector, stages } = query.map_err(|error| format!("words: {error}"))?;
+    let all = all_streams().selector;
+    let matchers = selector.matchers.into_iter().filter(|matcher| !all.matchers.contains(matcher));
+    let stages = Vec::from_iter(matchers.map(|matcher| Stage::LabelFilter(LabelFilter::Text(matcher))).chain(stages));
+    if stages.is_empty() {
+        return Err("words: there are none".to_owned());
+    }
+    let skipped = all.to_string().len();
+    Ok(LogExpr { selector: all, stages }.to_string()[skipped..].trim_start().to_owned())
+}
+
+/// Maximum size of a filter. The history stores it next to its words, within the size of a policy.
+const FILTER_BYTES_MAX: usize = 16 << 10;
+/// Maximum compiled copies of a filter between deliveries. Further ones are compiled when they are needed.
+const SPARE_MAX: usize = 64;
