@@ -24,6 +24,7 @@ mod collect;
 mod commands;
 mod costs;
 mod damage;
+mod dashboards;
 mod delete;
 mod departures;
 mod disk;

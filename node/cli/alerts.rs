@@ -12,6 +12,7 @@ mod trial;
 
 use clap::{Args, Subcommand};
 
+pub(super) use self::files::read_bytes;
 use super::{Exit, Failure};
 
 /// Manages alerts.

@@ -382,7 +382,7 @@ Examples:
 /// The default of `--since` for a text. It reaches back to 1970.
 const ALWAYS: &str = "36500d";
 const TEXT_NOTICE: &str = "Besides the following entries, this covers those that have the text in an escaped form or lack the label \
-    service_name. Its erasure also blanks the text in the audit trail, alerts, views, silences and baselines.";
+    service_name. Its erasure also blanks the text in the audit trail, alerts, views, dashboards, silences and baselines.";
 const ERASE_QUESTION: &str = "Erase them from all disks? This cannot be undone.";
 const ERASING: &str = "the nodes are erasing the entries, and `logmesh delete --status` shows where bytes remain";
 /// Maximum size of a query that is read. The node accepts much less.

@@ -19,6 +19,7 @@ mod compare;
 mod config;
 mod consent;
 mod costs;
+mod dashboard;
 mod delete;
 mod enrolment;
 mod entries;
@@ -123,6 +124,8 @@ enum Command {
     Mcp(mcp::Mcp),
     /// Manage alerting and recording rules, their receivers and silences
     Alerts(alerts::Alerts),
+    /// Manage dashboards, apply them from files, or import them from Grafana
+    Dashboard(dashboard::Dashboard),
     /// Delete log entries on all nodes, after showing them
     ///
     /// Deletes the entries that `logmesh query` finds with the same query and times. They disappear from all answers
@@ -198,7 +201,7 @@ enum Command {
     /// Take back the last change of a rule, a limit, a retention class, a baseline or a mesh-wide setting
     ///
     /// Shows the effect first, and what it cannot bring back. It works on any node. Run it again for the change before.
-    /// Deletions have `logmesh delete --undo` instead.
+    /// Deletions have `logmesh delete --undo` instead, and dashboards `logmesh dashboard undo`.
     Undo(undo::Undo),
     /// Create, list and revoke the tokens of clients
     Token(token::Token),
@@ -234,6 +237,7 @@ impl Cli {
             Command::Export(export) => export.run(),
             Command::Mcp(mcp) => mcp.run(),
             Command::Alerts(alerts) => alerts.run(),
+            Command::Dashboard(dashboard) => dashboard.run(),
             Command::Delete(delete) => delete.run(),
             Command::Backup(backup) => backup.run(),
             Command::Restore(restore) => restore.run(),

@@ -10,6 +10,7 @@ mod body;
 mod caller;
 mod changes;
 mod connections;
+mod dashboards;
 mod delete;
 mod forwarders;
 mod held;

@@ -8,6 +8,7 @@ mod archive;
 mod auth;
 mod changes;
 mod checkpoint;
+mod dashboards;
 mod forwarders;
 mod forwarding;
 mod http;

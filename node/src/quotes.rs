@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::auth::TOKEN_ROWS;
 use crate::forwarders::key;
-use crate::{rules, views};
+use crate::{dashboards, rules, views};
 
 /// How a quote is removed from a policy.
 pub(crate) enum Quote {
@@ -27,6 +27,7 @@ pub(crate) fn examine(masks: &Masks, row: &PolicyRow) -> Option<Quote> {
         _ if key.starts_with(baselines::PREFIX) => baselines::without_erased(masks, value).map(Some),
         _ if !is_quoted => None,
         _ if key.starts_with(views::PREFIX) => blank(texts, value, ["name", "parameters"]).map(Some),
+        _ if key.starts_with(dashboards::PREFIX) => blank_dashboard(texts, value).map(Some),
         _ if key.starts_with(silences::PREFIX) => blank(texts, value, ["matchers", "comment"]).map(Some),
         // An undo must not restore a blanked value, so the whole change is forgotten.
         _ if key.starts_with(HISTORY) => is_in_change(texts, value).then_some(None),
@@ -64,6 +65,25 @@ fn blank_parameters(texts: &Texts, parameters: &mut String) -> bool {
     has_changed
 }
 
+fn blank_dashboard(texts: &Texts, json: &str) -> Option<String> {
+    let (mut json, mut has_changed) = (serde_json::from_str::<Value>(json).ok()?, false);
+    for path in ["/about/name", "/about/author", "/about/change", "/content"] {
+        has_changed |= json.pointer_mut(path).is_some_and(|value| blank_within(texts, value));
+    }
+    has_changed.then(|| json.to_string())
+}
+
+/// Blanks all texts in a value, and returns whether it has changed.
+fn blank_within(texts: &Texts, value: &mut Value) -> bool {
+    let blank = |has_changed, part| blank_within(texts, part) | has_changed;
+    match value {
+        Value::String(text) => texts.blank(text),
+        Value::Array(items) => items.iter_mut().fold(false, blank),
+        Value::Object(fields) => fields.values_mut().fold(false, blank),
+        Value::Null | Value::Bool(_) | Value::Number(_) => false,
+    }
+}
+
 fn is_in_change(texts: &Texts, json: &str) -> bool {
     let change = serde_json::from_str::<Value>(json).unwrap_or_default();
     ["subject", "before", "after"].iter().any(|field| texts.are_in(change[field].to_string()))
@@ -73,6 +93,7 @@ const HISTORY: &str = "history/";
 const KINDS: &[(&str, &str)] = &[
     (baselines::PREFIX, "a baseline"),
     (views::PREFIX, "a view"),
+    (dashboards::PREFIX, "a dashboard"),
     (silences::PREFIX, "a silence"),
     (saved_fields::PREFIX, "a saved field"),
     (HISTORY, "an entry of `logmesh history`"),

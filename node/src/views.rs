@@ -26,12 +26,11 @@ impl<'a> Views<'a> {
         Self { table, rows }
     }
 
-    /// Returns the views of `tenants` that a token with `selector` may see, in the order of their names. The query of
-    /// a view can quote lines, so a token with a selector sees only the views that were saved with the same selector.
+    /// Returns the views of `tenants` that a token with `selector` may see, in the order of their names.
     pub(crate) fn visible(&self, tenants: &[String], selector: Option<&str>) -> Vec<View> {
         let mut seen = BTreeSet::new();
         let newest = self.rows.iter().map(|(_, view)| view).filter(|view| seen.insert(view.id.clone()));
-        let is_allowed = |view: &&View| selector.is_none() || view.selector.as_deref() == selector;
+        let is_allowed = |view: &&View| may_see(selector, view.selector.as_deref());
         let mut views: Vec<_> =
             newest.filter(|view| tenants.contains(&view.tenant)).filter(is_allowed).cloned().collect();
         views.sort_by_cached_key(|view| (view.name.to_lowercase(), view.id.clone()));
@@ -62,6 +61,12 @@ impl<'a> Views<'a> {
         }
         rank.free_key(self.table, PREFIX, SLOTS, &view.id).ok_or(ViewError::MeshFull)
     }
+}
+
+/// Returns whether a token with `selector` sees what a token with the selector `author` has saved. A query can quote lines,
+/// so a token with a selector sees only what was saved with the same one.
+pub(crate) fn may_see(selector: Option<&str>, author: Option<&str>) -> bool {
+    selector.is_none() || selector == author
 }
 
 /// Why a view is not saved.

@@ -32,6 +32,10 @@ fn a_text_leaves_all_streams_the_audit_trail_the_alerts_the_policies_and_the_arc
     let view = form_urlencoded::Serializer::new(String::new()).append_pair("query", &secret_query()).finish();
     let view = format!("name=leak&parameters={}", String::from_iter(form_urlencoded::byte_serialize(view.as_bytes())));
     assert_eq!(client.post("/logmesh/v1/view", &[], view.as_bytes()).unwrap().status, 200);
+    for title in [MARKER, "a later version"] {
+        let board = json!({ "dashboard": { "name": "leak", "panels": [{ "title": title, "query": secret_query() }] } });
+        assert_eq!(client.post("/logmesh/v1/dashboard", &[], board.to_string().as_bytes()).unwrap().status, 200);
+    }
     run(node, &format!("alerts silence add user={MARKER}"));
     run(node, &format!("baseline save good {{app=\"shop\"}}!=\"{MARKER}\""));
     run(node, &format!("rules add leak --redact --regex {MARKER}"));
@@ -58,7 +62,8 @@ fn a_text_leaves_all_streams_the_audit_trail_the_alerts_the_policies_and_the_arc
         "{trail}"
     );
     assert!(trail.contains(r#"text=\"(secret)\" now=\"true\""#), "{trail}");
-    for path in ["views", "alerts/silences", "baselines"] {
+    let board = format!("dashboards/{}", client.json("/logmesh/v1/dashboards")[0]["id"].as_str().unwrap());
+    for path in ["views", &board, "alerts/silences", "baselines"] {
         assert!(client.json(&format!("/logmesh/v1/{path}")).to_string().contains("******"), "{path}");
     }
     assert!(alerts(&client).contains("******") && !alerts(&client).contains(MARKER));

@@ -8,6 +8,7 @@ pub mod archive;
 pub mod baselines;
 pub mod changes;
 pub mod costs;
+pub mod dashboards;
 pub mod deletions;
 pub mod explain;
 pub mod export;

@@ -22,6 +22,17 @@ pub struct View {
     pub saved: String,
 }
 
+/// Returns the name of a view or a dashboard without the space around it, or why it is none.
+pub fn read_name(text: &str) -> Result<String, String> {
+    let name = text.trim();
+    if name.is_empty() || name.chars().count() > NAME_CHARACTERS_MAX || name.contains(char::is_control) {
+        return Err(format!("a name must be one line of 1 to {NAME_CHARACTERS_MAX} characters"));
+    }
+    Ok(name.to_owned())
+}
+
+/// Maximum length of a name.
+pub const NAME_CHARACTERS_MAX: usize = 100;
 /// The route that lists views.
 pub const LIST_PATH: &str = "/logmesh/v1/views";
 /// The route that saves and removes a view.

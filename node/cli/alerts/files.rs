@@ -173,7 +173,8 @@ fn namespace_of(path: &Path) -> String {
     stem.map_or_else(|| "default".to_owned(), |stem| stem.to_string_lossy().into_owned())
 }
 
-pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
+/// Reads a file, or the standard input for `-`.
+pub(crate) fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let mut read = |source: &mut dyn Read| source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
     let count =

@@ -42,7 +42,7 @@ pub(crate) enum Tenants {
 pub(crate) enum Right {
     Push,
     Read,
-    /// Saves and removes shared views.
+    /// Saves and removes shared views and dashboards.
     Save,
     /// Changes alerting rules, recording rules and silences.
     Alert,

@@ -17,8 +17,9 @@ use serde_json::{Value, json};
 use super::access::{self, Access};
 use super::push::{elasticsearch, grpc, refusals};
 use super::{
-    admin, audit, auth, baselines, changes, delete, forwarders, hosts, latency, limits, login, mcp, openapi, page,
-    push, read, receivers, retention, ruler, rules, saved_fields, settings, silences, tail, tokens, transfer, views,
+    admin, audit, auth, baselines, changes, dashboards, delete, forwarders, hosts, latency, limits, login, mcp,
+    openapi, page, push, read, receivers, retention, ruler, rules, saved_fields, settings, silences, tail, tokens,
+    transfer, views,
 };
 use crate::app::{App, SharedApp};
 use crate::auth::{Right, Rule};
@@ -73,6 +74,8 @@ fn table(app: &App) -> impl Iterator<Item = (Rule, (&'static str, MethodRouter<S
         (Rule::Needs(Right::Alert), ruler::changes()),
         (Rule::Needs(Right::Save), vec![("/logmesh/v1/view", post(views::save).delete(views::remove))]),
         (Rule::Needs(Right::Save), vec![("/logmesh/v1/field", post(saved_fields::save).delete(saved_fields::remove))]),
+        (Rule::Needs(Right::Save), vec![("/logmesh/v1/dashboard", post(dashboards::save).delete(dashboards::remove))]),
+        (Rule::Needs(Right::Save), vec![("/logmesh/v1/dashboard/undo", post(dashboards::undo))]),
         (
             Rule::Needs(Right::Alert),
             vec![("/logmesh/v1/alerts/silences", post(silences::add).delete(silences::remove))],
@@ -181,6 +184,9 @@ fn descriptions() -> Routes {
         (logmesh_api::fields::LIST_PATH, get(saved_fields::list)),
         ("/logmesh/v1/baselines", get(baselines::list)),
         ("/logmesh/v1/views", get(views::list)),
+        ("/logmesh/v1/dashboards", get(dashboards::list)),
+        ("/logmesh/v1/dashboards/{id}", get(dashboards::read)),
+        ("/logmesh/v1/dashboards/{id}/history", get(dashboards::history)),
     ]
 }
 

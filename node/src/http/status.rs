@@ -25,7 +25,7 @@ use crate::auth::{Grant, Right};
 use crate::changes::HISTORY_PREFIX;
 use crate::forwarders::key;
 use crate::rules::idle;
-use crate::views;
+use crate::{dashboards, views};
 
 /// Returns the state as far as `grant` may see it, or `None` if the state machine has stopped.
 pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
@@ -48,13 +48,6 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         mesh::NodeState::Stopping => NodeState::Stopping,
     };
     let (join, unready_reason) = (app.join.borrow().clone(), app.unready_reason());
-    let is_counted = |key: &str| {
-        ![HISTORY_PREFIX, views::PREFIX, silences::PREFIX, placement::SHED_PREFIX, archive::PREFIX, key::PREFIX]
-            .iter()
-            .chain([&logmesh_query::saved_fields::PREFIX])
-            .any(|prefix| key.starts_with(prefix))
-            && !key.starts_with(idle::PREFIX)
-    };
     let policy_count = app.policies.table().with_prefix("").filter(|(key, _)| is_counted(key)).count();
     let (mut drop_rules, mut drops) = app.intake.drops();
     drop_rules.retain(|rule| rule.definition.tenant.as_ref().is_none_or(|tenant| grant.covers(tenant)));
@@ -97,6 +90,15 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         jobs: jobs(app),
     };
     Some(if grant.covers_all() { status } else { without_volume(status) })
+}
+
+/// Returns whether a policy keeps a node from joining another mesh.
+fn is_counted(key: &str) -> bool {
+    let others = [HISTORY_PREFIX, views::PREFIX, dashboards::PREFIX, silences::PREFIX, placement::SHED_PREFIX];
+    !others
+        .iter()
+        .chain(&[archive::PREFIX, key::PREFIX, idle::PREFIX, logmesh_query::saved_fields::PREFIX])
+        .any(|prefix| key.starts_with(prefix))
 }
 
 /// Removes the sums over all tenants, from which a client could subtract its own records. Problems and backlogs stay.

@@ -3,7 +3,7 @@
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
-use logmesh_api::views::View;
+use logmesh_api::views::{View, read_name};
 use logmesh_protocol::replica::Replica;
 use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::policies::slots::{Rank, id_of};
@@ -32,7 +32,7 @@ pub(super) async fn save(
     let params = Params::read(&uri, &body::read_form(body, FORM_BYTES_MAX).await?);
     caller.audit(&params);
     let (tenant, grant) = (caller.writable_tenant()?, caller.grant());
-    let name = read_name(params.required("name")?)?;
+    let name = read_name(params.required("name")?).map_err(Refused::bad_request)?;
     let view = View {
         id: id_of(&tenant, grant.selector.as_deref(), &name),
         tenant,
@@ -71,14 +71,6 @@ pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Ur
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn read_name(text: &str) -> Result<String, Refused> {
-    let name = text.trim();
-    if name.is_empty() || name.chars().count() > NAME_CHARACTERS_MAX || name.contains(char::is_control) {
-        return Err(Refused::bad_request(format!("a name must be one line of 1 to {NAME_CHARACTERS_MAX} characters")));
-    }
-    Ok(name.to_owned())
-}
-
 /// Encodes the parameters again, so that they cannot be read as a path or a host. A view stays in its own tenant.
 fn read_parameters(text: &str) -> String {
     let pairs = form_urlencoded::parse(text.trim_start_matches('?').as_bytes()).filter(|(name, _)| name != "tenant");
@@ -96,7 +88,5 @@ impl From<ViewError> for Refused {
     }
 }
 
-/// Maximum length of a name.
-const NAME_CHARACTERS_MAX: usize = 100;
 /// Maximum size of the form. Larger than any view, so that the error can name the limit of views.
 const FORM_BYTES_MAX: usize = 64 << 10;

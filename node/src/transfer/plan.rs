@@ -190,6 +190,7 @@ const KINDS: &[(&str, Kind)] = &[
     ("receiver/", Kind::Rewound("receivers")),
     ("silence/", Kind::Rewound("silences")),
     ("view/", Kind::Rewound("views")),
+    ("dashboard/", Kind::Rewound("versions of dashboards")),
     ("baseline/", Kind::Rewound("versions of baselines")),
     ("field/", Kind::Rewound("saved fields")),
     ("retention/assigned/", Kind::Rewound("assignments of classes")),

@@ -106,7 +106,7 @@ fn as_item(yaml: &str) -> String {
 }
 
 /// Quotes a text on one line. Escapes the characters that YAML 1.1 forbids or takes for the end of a line.
-fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     let is_special =
         |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
     if !text.contains(is_special) {

@@ -121,7 +121,7 @@ const OUTSIDE: &str = "Backups, exports, sent notifications and samples, the sou
 const BELOW: &str = "Neither are the memory and the own log of a node, or the free blocks and snapshots of its disk.";
 const UNMATCHED: &str = "A query erases only the entries that it matches. The same text can be in other streams, times, \
                          labels or metadata.";
-const SAVED: &str = "A query leaves its text in the audit trail, and in rules, views, silences and the queries of baselines. \
+const SAVED: &str = "A query leaves its text in the audit trail, and in rules, views, dashboards, silences and the queries of baselines. \
                      `logmesh delete --text` also searches these.";
 const UNCOVERED: &str = "A text stays in the entries of other tenants, in those with a later time than its request, and in \
                          other spellings or encodings, such as Base64 or a search for a part of it.";

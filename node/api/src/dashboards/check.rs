@@ -1,0 +1,206 @@
+//! Refuses a dashboard that the page could not draw, and fills in what its author may leave out.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use logmesh_logql::{Expr, RegexAllowance, parse_duration};
+use serde_json::Value;
+
+use super::variables::{BUILT_IN, Piece, is_name, is_word, pieces, replace};
+use super::{Dashboard, Kind, Panel, Variable, layout};
+use crate::views::read_name;
+
+impl Dashboard {
+    /// Returns the dashboard with the kind, the place and the size of each panel, or its first mistake. Compiles regular
+    /// expressions, so it can take long.
+    pub fn checked(mut self) -> Result<Self, String> {
+        self.name = read_name(&self.name)?;
+        refuse_unknown(&self.unknown)?;
+        check_length("since", &self.since)?;
+        check_length("refresh", &self.refresh)?;
+        check_count("panels", self.panels.len(), PANELS_MAX)?;
+        check_count("variables", self.variables.len(), VARIABLES_MAX)?;
+        let allowance = &mut RegexAllowance::new(REGEXES_COST_MAX);
+        for (at, variable) in self.variables.iter().enumerate() {
+            let checked = variable.check(&self.variables[..at], allowance);
+            checked.map_err(|why| format!("variable {:?}: {why}", variable.name))?;
+        }
+        for (panel, number) in self.panels.iter_mut().zip(1..) {
+            let checked = panel.check(&self.variables, allowance);
+            let title = if panel.title.is_empty() { String::new() } else { format!(" ({})", panel.title) };
+            checked.map_err(|why| format!("panel {number}{title:.TITLE_CHARACTERS_MAX$}: {why}"))?;
+        }
+        layout::fill(&mut self.panels);
+        match self.size_bytes() {
+            0..=DASHBOARD_BYTES_MAX => Ok(self),
+            bytes => {
+                Err(format!("the dashboard takes {bytes} bytes, and can have at most {DASHBOARD_BYTES_MAX}; split it"))
+            }
+        }
+    }
+
+    /// Returns the size as JSON.
+    pub fn size_bytes(&self) -> usize {
+        serde_json::to_string(self).expect("all maps have text as keys").len()
+    }
+}
+
+impl Variable {
+    /// Returns the first mistake of a variable that follows the `earlier` ones.
+    pub fn check(&self, earlier: &[Self], allowance: &mut RegexAllowance) -> Result<(), String> {
+        refuse_unknown(&self.unknown)?;
+        let (has_label, has_values) = (!self.label.is_empty(), !self.values.is_empty());
+        let is_unlisted = |value| has_values && !self.values.contains(value);
+        first_of([
+            (!is_name(&self.name), "a name has letters, digits and _, and does not begin with a digit"),
+            (self.name.starts_with("__"), "names that begin with __ are reserved"),
+            (earlier.iter().any(|other| other.name == self.name), "another variable has this name"),
+            (has_label && !is_name(&self.label), "label is not the name of a label"),
+            (has_label && has_values, "write either label or values"),
+            (!has_label && !self.query.is_empty(), "query needs a label, whose values it selects"),
+            (self.default.iter().any(is_unlisted), "default is not among the values"),
+            (self.default.len() > 1 && !self.multiple, "several default values need multiple: true"),
+        ])?;
+        if !self.query.is_empty() {
+            allowance.parse_selector(&example(&self.query, earlier)?).map_err(|error| format!("query: {error}"))?;
+        }
+        let all = allowance.parse_selector(&format!("{{a=~{}}}", Value::from(&*self.all)));
+        all.map(drop).map_err(|error| format!("all: {}", error.message))
+    }
+}
+
+impl Panel {
+    /// Returns the first mistake of a panel. Chooses its kind if it has none.
+    pub fn check(&mut self, variables: &[Variable], allowance: &mut RegexAllowance) -> Result<(), String> {
+        refuse_unknown(&self.unknown)?;
+        check_count("characters in the title", self.title.chars().count(), TITLE_CHARACTERS_MAX)?;
+        check_count("further queries", self.more.len(), MORE_MAX)?;
+        let mut is_metric_query = |query: &str| {
+            let parsed = allowance.parse(&example(query, variables)?);
+            parsed.map(|expr| matches!(expr, Expr::Metric(_))).map_err(|error| error.to_string())
+        };
+        let is_metric = !self.query.is_empty() && is_metric_query(&self.query)?;
+        for further in &self.more {
+            refuse_unknown(&further.unknown)?;
+            if is_metric_query(&further.query).map_err(|why| format!("more: {why}"))? != is_metric {
+                return Err("a panel has either log queries or metric queries".to_owned());
+            }
+        }
+        if self.kind == Kind::default() {
+            self.kind = match self.by.is_empty() {
+                true if is_metric || !self.measure.is_empty() => Kind::Chart,
+                true => Kind::Lines,
+                false => Kind::Top,
+            };
+        }
+        self.check_words()?;
+        self.check_combination(is_metric)?;
+        layout::check(self)
+    }
+
+    fn check_words(&self) -> Result<(), String> {
+        for (field, word, known) in [
+            ("kind", self.kind.word(), Kind::WORDS),
+            ("measure", &self.measure, MEASURES),
+            ("unit", &self.unit, UNITS),
+            ("format", &self.format, FORMATS),
+            ("reduce", &self.reduce, REDUCTIONS),
+        ] {
+            if !word.is_empty() && !known.contains(&word) {
+                return Err(format!("{field} must be one of {}, not {word:?}", known.join(", ")));
+            }
+        }
+        check_count("fields in by", self.by.len(), BY_MAX)?;
+        check_count("columns", self.columns.len(), FIELD_COLUMNS_MAX)?;
+        check_count("groups in top", self.top.unwrap_or(0).unsigned_abs() as usize, TOP_MAX)?;
+        let mut fields = self.by.iter().chain(&self.columns).chain(Some(&self.of).filter(|of| !of.is_empty()));
+        let wrong = fields.find(|field| !is_name(field));
+        wrong.map_or(Ok(()), |field| Err(format!("{field:?} is not the name of a field; write _ for other signs")))
+    }
+
+    fn check_combination(&self, is_metric: bool) -> Result<(), String> {
+        let is_search = !self.words.is_empty() || !self.by.is_empty() || !self.measure.is_empty();
+        let is_measured = !self.measure.is_empty() && self.measure != "count";
+        first_of([
+            (is_metric && is_search, "words, by and measure need a log query, and this is a metric query"),
+            (
+                is_metric && matches!(self.kind, Kind::Lines | Kind::Patterns),
+                "lines and patterns need a log query, and this is a metric query",
+            ),
+            (self.merge.iter().any(|field| !self.by.contains(field)), "merge takes fields of by"),
+            (is_measured == self.of.is_empty(), "a measure other than count goes with of, the field that it measures"),
+            (
+                !is_metric && self.kind != Kind::Lines && !self.more.is_empty(),
+                "more needs metric queries, or kind: lines",
+            ),
+            (self.kind == Kind::Heading && (is_search || !self.query.is_empty()), "a heading has only a title"),
+        ])
+    }
+}
+
+/// Returns a query with an example in place of each variable.
+fn example(query: &str, variables: &[Variable]) -> Result<String, String> {
+    let find = |name: &str| variables.iter().find(|variable| variable.name == name);
+    let mut mistake = None;
+    let mut outside = |name: &str| {
+        let built_in = BUILT_IN.iter().find(|(known, _)| *known == name).map(|(_, example)| *example);
+        let listed = find(name).map(|variable| &variable.values).filter(|all| all.iter().all(|value| is_word(value)));
+        let value = built_in.or_else(|| listed?.first().map(|value| if value == "auto" { "1m" } else { value }));
+        if value.is_none() {
+            mistake.get_or_insert(match find(name) {
+                Some(_) => format!("${name} must be in quotes, because it is not a list of single words"),
+                None => format!("there is no variable ${name}"),
+            });
+        }
+        value.map(str::to_owned)
+    };
+    let example = String::from_iter(pieces(query).into_iter().map(|piece| match piece {
+        Piece::Code(code) => replace(code, &mut outside),
+        Piece::Text(text) | Piece::Regex(text) => replace(text, |name| find(name).map(|_| "a".to_owned())),
+        Piece::Other(text) => text.to_owned(),
+    }));
+    mistake.map_or(Ok(example), Err)
+}
+
+fn first_of<const N: usize>(mistakes: [(bool, &str); N]) -> Result<(), String> {
+    mistakes.into_iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, why)| Err(why.to_owned()))
+}
+
+fn refuse_unknown(unknown: &BTreeMap<String, Value>) -> Result<(), String> {
+    unknown.keys().next().map_or(Ok(()), |name| Err(format!("there is no field {name:?}")))
+}
+
+fn check_count(things: &str, count: usize, most: usize) -> Result<(), String> {
+    if count <= most { Ok(()) } else { Err(format!("there are {count} {things}, and at most {most} are possible")) }
+}
+
+/// Accepts the lengths that both the page and the API read.
+fn check_length(field: &str, text: &str) -> Result<(), String> {
+    let has_units = text.ends_with(char::is_alphabetic) && text.chars().all(|c| "0123456789smhdwy".contains(c));
+    let is_length = has_units && !text.contains("ms") && parse_duration(text).is_ok_and(|it| it > Duration::ZERO);
+    if text.is_empty() || is_length { Ok(()) } else { Err(format!("{field} must be like 30s, 15m, 6h or 7d")) }
+}
+
+/// Maximum size of a dashboard as JSON. With the facts about its version, it fits into the 64 KiB of a policy.
+pub const DASHBOARD_BYTES_MAX: usize = 48 << 10;
+/// Maximum panels of a dashboard.
+pub const PANELS_MAX: usize = 100;
+/// Maximum variables of a dashboard.
+pub const VARIABLES_MAX: usize = 20;
+/// Maximum queries of a panel besides its first.
+pub const MORE_MAX: usize = 15;
+/// Maximum length of the title of a panel.
+pub const TITLE_CHARACTERS_MAX: usize = 200;
+/// Maximum cost of all regular expressions of a dashboard: that of four requests.
+const REGEXES_COST_MAX: usize = 64 << 20;
+/// The page's maximum of fields that form groups.
+const BY_MAX: usize = 4;
+/// The page's maximum of groups.
+const TOP_MAX: usize = 100;
+/// The page's maximum of columns beside the lines.
+const FIELD_COLUMNS_MAX: usize = 12;
+const MEASURES: &[&str] = &["count", "distinct", "sum", "mean", "min", "p50", "p90", "p95", "p99", "max"];
+const UNITS: &[&str] = &["number", "duration", "bytes"];
+const FORMATS: &[&str] =
+    &["number", "bytes", "seconds", "milliseconds", "microseconds", "nanoseconds", "percent", "ratio"];
+const REDUCTIONS: &[&str] = &["last", "sum", "mean", "min", "max"];

@@ -1,0 +1,188 @@
+//! Translates one panel of Grafana.
+
+use logmesh::api::dashboards::{COLUMNS, Further, HEIGHT_MAX, Kind, MORE_MAX, Panel, TITLE_CHARACTERS_MAX};
+use logmesh_logql::RegexAllowance;
+use serde_json::Value;
+
+use super::sources::Targets;
+use super::variables::Variables;
+use super::{flag, list, number, text};
+
+/// Returns the heading for a row.
+pub(super) fn heading(row: &Value, variables: &Variables) -> Panel {
+    Panel { kind: Kind::Heading, x: Some(0), w: Some(COLUMNS), h: Some(1), ..frame_of(row, variables) }
+}
+
+/// Returns the panel and how it differs, or why it is left out.
+pub(super) fn translate(
+    original: &Value,
+    targets: &Targets,
+    variables: &mut Variables,
+) -> Result<(Panel, Vec<String>), String> {
+    let mut notes = Vec::new();
+    let (mut queries, first, is_log) = queries_of(targets, variables, &mut notes)?;
+    let kind = kind_of(&text(&original["type"]), is_log, is_instant(first), &mut notes);
+    let Further { query, legend, .. } = queries.remove(0);
+    let mut panel = Panel { kind, query, legend, more: queries, ..frame_of(original, variables) };
+    if !is_log {
+        (panel.format, panel.suffix) = unit_of(original, &mut notes);
+    }
+    if matches!(panel.kind, Kind::Number | Kind::Top | Kind::Table) {
+        panel.reduce = reduction_of(original, first, &panel.query, &mut notes).to_owned();
+    }
+    let transformations =
+        list(&original["transformations"]).filter(|it| !flag(&it["disabled"])).map(|it| text(&it["id"]));
+    let transformations = Vec::from_iter(transformations.filter(|id| !COSMETIC.contains(&&**id))).join(", ");
+    let has = |field: &str| !text(&original[field]).is_empty();
+    let losses = [
+        (!targets.others.is_empty(), format!("without its queries for {}", targets.other_names())),
+        (!transformations.is_empty(), format!("without the transformations {transformations}")),
+        (has("timeFrom") || has("timeShift"), "without its own time range".to_owned()),
+        (has("repeat"), format!("shown once, not for each value of ${}", text(&original["repeat"]))),
+    ];
+    notes.extend(losses.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note));
+    Ok((panel, notes))
+}
+
+/// Returns the title and the place. The caller finds the row.
+fn frame_of(original: &Value, variables: &Variables) -> Panel {
+    let grid = &original["gridPos"];
+    let w = number(&grid["w"]).or(number(&original["span"]).map(|span| span.saturating_mul(2)));
+    let w = w.unwrap_or(COLUMNS / 2).clamp(1, COLUMNS);
+    Panel {
+        title: variables.in_title(&text(&original["title"])).chars().take(TITLE_CHARACTERS_MAX).collect(),
+        description: text(&original["description"]),
+        x: number(&grid["x"]).map(|x| x.min(COLUMNS - w)),
+        w: Some(w),
+        h: Some(number(&grid["h"]).unwrap_or(8).clamp(1, HEIGHT_MAX)),
+        ..Panel::default()
+    }
+}
+
+/// Returns at least one query, the target of the first, and whether they are log queries.
+fn queries_of<'t>(
+    targets: &'t Targets,
+    variables: &mut Variables,
+    notes: &mut Vec<String>,
+) -> Result<(Vec<Further>, &'t Value, bool), String> {
+    let (mut queries, mut first, mut mistakes) = (Vec::new(), None, Vec::new());
+    for target in targets.loki.iter().filter(|target| !flag(&target["hide"])) {
+        let mut alone = Panel { query: variables.in_query(&text(&target["expr"])), ..Panel::default() };
+        if let Err(why) = alone.check(&variables.kept(), &mut RegexAllowance::default()) {
+            mistakes.push(why);
+            continue;
+        }
+        let is_log = alone.kind == Kind::Lines;
+        let legend = text(&target["legendFormat"]).replace("{{ ", "{{").replace(" }}", "}}");
+        let legend = if is_log || legend == "__auto" { String::new() } else { legend };
+        if first.get_or_insert((target, is_log)).1 != is_log {
+            mistakes.push("a panel has either log queries or metric queries".to_owned());
+        } else if queries.len() > MORE_MAX {
+            mistakes.push(format!("a panel has at most {} queries", MORE_MAX + 1));
+        } else {
+            queries.push(Further { query: alone.query, legend, ..Further::default() });
+        }
+    }
+    let Some((first, is_log)) = first else {
+        let is_computed = targets.others.contains("__expr__");
+        let hidden = if is_computed { "it shows only Grafana's expressions" } else { "all its queries are hidden" };
+        return Err(mistakes.into_iter().next().unwrap_or_else(|| hidden.to_owned()));
+    };
+    notes.extend(mistakes.iter().map(|why| format!("without a query ({why})")));
+    Ok((queries, first, is_log))
+}
+
+fn is_instant(target: &Value) -> bool {
+    target["queryType"] == "instant" || (target["queryType"] != "range" && flag(&target["instant"]))
+}
+
+fn kind_of(plugin: &str, is_log: bool, is_instant: bool, notes: &mut Vec<String>) -> Kind {
+    let (kind, is_alike) = match plugin {
+        _ if is_log => (Kind::Lines, matches!(plugin, "logs" | "table" | "table-old")),
+        "timeseries" | "graph" => (Kind::Chart, true),
+        "stat" | "singlestat" | "gauge" => (Kind::Number, true),
+        "table" | "table-old" => (Kind::Table, true),
+        "bargauge" => (Kind::Top, true),
+        "barchart" => (if is_instant { Kind::Top } else { Kind::Chart }, true),
+        _ if is_instant || plugin.contains("piechart") || plugin.contains("worldmap") || plugin == "geomap" => {
+            (Kind::Top, false)
+        }
+        _ => (Kind::Chart, false),
+    };
+    notes.extend((!is_alike).then(|| format!("{plugin} becomes {}", kind.word())));
+    kind
+}
+
+/// Returns how the points of a series become one number. Nothing means one evaluation, for the whole range.
+fn reduction_of(original: &Value, target: &Value, query: &str, notes: &mut Vec<String>) -> &'static str {
+    if is_instant(target) {
+        // In an instant query, only `$__auto` stands for the whole range.
+        return if text(&target["expr"]).contains("__interval") { "last" } else { "" };
+    }
+    let reducers = list(&original["transformations"]).map(|it| &it["options"]["reducers"][0]);
+    let names = reducers.chain([&original["options"]["reduceOptions"]["calcs"][0], &original["valueName"]]);
+    let name = names.map(text).find(|name| !name.is_empty());
+    let has_steps = query.contains("__interval");
+    match name.as_deref().unwrap_or(if original["type"] == "stat" { "last" } else { "" }) {
+        "" => "",
+        "last" | "lastNotNull" | "current" if query.contains("__range") && !has_steps => "",
+        "last" | "lastNotNull" | "current" => "last",
+        "sum" | "total" => {
+            notes.extend((!has_steps).then(|| "its sum depends on the step, which is not Grafana's".to_owned()));
+            "sum"
+        }
+        "mean" | "avg" => "mean",
+        "min" => "min",
+        "max" => "max",
+        other => {
+            notes.push(format!("without the calculation {other}"));
+            ""
+        }
+    }
+}
+
+/// Returns the format and the suffix.
+fn unit_of(original: &Value, notes: &mut Vec<String>) -> (String, String) {
+    let places = [&original["fieldConfig"]["defaults"]["unit"], &original["yaxes"][0]["format"], &original["format"]];
+    let unit = places.into_iter().map(text).find(|unit| !unit.is_empty()).unwrap_or_default();
+    if let Some((_, suffix)) = unit.split_once(':').filter(|(kind, _)| ["suffix", "count", "si"].contains(kind)) {
+        return ("number".to_owned(), format!(" {}", suffix.trim()));
+    }
+    let (format, suffix) = match &*unit {
+        "" | "none" | "short" | "locale" | "sishort" | "string" => ("", ""),
+        "bytes" | "decbytes" => ("bytes", ""),
+        "Bps" | "binBps" => ("bytes", "/s"),
+        "s" | "dtdurations" | "dthms" | "clocks" => ("seconds", ""),
+        "ms" | "dtdurationms" | "clockms" => ("milliseconds", ""),
+        "µs" | "us" => ("microseconds", ""),
+        "ns" => ("nanoseconds", ""),
+        "percent" => ("percent", ""),
+        "percentunit" => ("ratio", ""),
+        "cps" | "ops" | "reqps" | "rps" | "wps" | "iops" | "eps" | "mps" | "pps" | "recps" | "rowsps" => {
+            ("number", "/s")
+        }
+        "cpm" | "opm" | "reqpm" | "rpm" | "wpm" | "epm" | "mpm" | "recpm" | "rowspm" => ("number", "/min"),
+        "bps" | "binbps" => ("number", " bit/s"),
+        "m" => ("number", " min"),
+        currency if currency.starts_with("currency") => {
+            return ("number".to_owned(), currency.replace("currency", " ").replace(':', ""));
+        }
+        other => {
+            notes.push(format!("without the unit {other}"));
+            ("number", "")
+        }
+    };
+    (format.to_owned(), suffix.to_owned())
+}
+
+/// The transformations that only arrange a table, or do what a panel does anyway.
+const COSMETIC: [&str; 8] = [
+    "organize",
+    "sortBy",
+    "merge",
+    "labelsToFields",
+    "reduce",
+    "seriesToRows",
+    "filterFieldsByName",
+    "convertFieldType",
+];
