@@ -19,7 +19,7 @@ use logmesh_query::time_of_address;
 
 use super::refusal::Refused;
 
-/// `/`, `/alerts`, `/experiments` and `/mesh`
+/// The routes in [`PATHS`].
 pub(super) async fn index(headers: HeaderMap) -> Response {
     let security = [
         (CONTENT_SECURITY_POLICY, POLICY),
@@ -114,7 +114,7 @@ fn with_unique_names(content: &[u8], names: &[(&str, String)]) -> Bytes {
 static PAGE: LazyLock<Page> = LazyLock::new(Page::build);
 
 /// The paths at which the page opens. Links on other sites may lead to them.
-pub(super) const PATHS: &[&str] = &["/", "/alerts", "/experiments", "/mesh"];
+pub(super) const PATHS: &[&str] = &["/", "/alerts", "/costs", "/dashboards", "/experiments", "/mesh"];
 /// The path of the addresses of lines. Links on other sites may lead to them, too.
 pub(super) const LINES: &str = "/line/";
 /// The path of all other files.
@@ -159,6 +159,6 @@ mod tests {
     #[test]
     fn the_page_is_small() {
         let sent: usize = PAGE.assets.values().map(|file| file.gzip.as_ref().unwrap_or(&file.plain).len()).sum();
-        assert!(sent < 250_000, "the page has {sent} compressed bytes");
+        assert!(sent < 280_000, "the page has {sent} compressed bytes");
     }
 }

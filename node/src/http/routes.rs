@@ -98,6 +98,7 @@ fn open() -> Routes {
         ("/experiments", get(page::index)),
         ("/mesh", get(page::index)),
         ("/costs", get(page::index)),
+        ("/dashboards", get(page::index)),
         ("/line/{address}", get(page::line)),
         ("/assets/{name}", get(page::asset)),
         ("/logmesh/v1/login", get(login::describe).post(login::exchange)),
