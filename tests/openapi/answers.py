@@ -17,6 +17,9 @@ GROUP = {"name": "g", "rules": [{"alert": "A", "expr": 'count_over_time({service
 CHANGES = {
     "save_view": None,
     "save_baseline": None,
+    "save_field": None,
+    "save_dashboard": {"dashboard": {"name": "Shop", "panels": [{"kind": "chart", "words": "error"}]}},
+    "find_recipients": GROUP,
     "add_silence": {"matchers": "A"},
     "test_rules": GROUP,
     "preview_set_limit": None,
@@ -74,6 +77,8 @@ found = json.load(send("get", "/loki/api/v1/query_range", {"query": '{service_na
 time = found["data"]["result"][0]["values"][-1][0]
 address = check(*ALL["list_addresses"], {"time": time})["lines"][0]["address"]
 CHOSEN = {
+    "read_dashboard": {"id": made["save_dashboard"]["id"]},
+    "list_dashboard_versions": {"id": made["save_dashboard"]["id"]},
     "find_line": {"address": address, "around": 2},
     "compare": {"query": '{service_name="web"}'},
     "judge_experiment": {"key": "", "exposure": "info", "unit": "user", "variant": "variant", "outcome": "took:>9ms"},

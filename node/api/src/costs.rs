@@ -94,7 +94,6 @@ pub struct Outlook {
     /// The name of the node.
     pub node: String,
     /// `full`, `filling`, `never` or `unknown`.
-    #[schemars(with = "String")]
     pub state: Filling,
     /// The days until the disk is full, if it is `filling`.
     pub days: Option<f64>,

@@ -85,7 +85,6 @@ pub struct Panel {
     #[serde(skip_serializing_if = "is_default")]
     pub description: String,
     /// How the answer is shown: `chart`, `top`, `table`, `number`, `lines`, `patterns`, or `heading` for a title alone.
-    #[schemars(with = "String")]
     pub kind: Kind,
     /// LogQL with variables. Empty for all streams.
     #[serde(skip_serializing_if = "is_default")]
@@ -183,6 +182,7 @@ open_enum! {
 /// A version of a dashboard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
+#[schemars(rename = "SavedDashboard")]
 pub struct Saved {
     /// The id of the dashboard. It stays when the name changes.
     pub id: String,

@@ -10,7 +10,6 @@ use crate::open_enum::open_enum;
 #[serde(default)]
 pub struct Matching {
     /// `matched`, `unmatched` or `unknown`.
-    #[schemars(with = "String")]
     pub state: MatchState,
     /// The part of the query that has matched nothing, or why that is unknown. Empty if all parts have matched.
     pub message: String,

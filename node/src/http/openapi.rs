@@ -117,7 +117,7 @@ fn rule_of(routes: &[(&str, Rule)], operation: &Operation) -> Rule {
 fn without_rust(schema: &mut Schema) {
     schema.remove("default");
     if let Some(Value::String(text)) = schema.remove("description") {
-        let text = text.replace('\n', " ");
+        let text = text.replace('\n', " ").replace("`None`", "`null`");
         let kept = String::from_iter(text.split_inclusive(". ").filter(|sentence| !sentence.contains("[`")));
         if !kept.is_empty() {
             schema.insert("description".to_owned(), kept.trim().into());

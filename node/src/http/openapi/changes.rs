@@ -1,10 +1,12 @@
 //! The operations that change something, and those that list what they change.
 
+use logmesh_api::alerts::groups::GroupSpec;
 use logmesh_api::alerts::{receivers, silences};
 use logmesh_api::changes::{HISTORY_PATH, History, PastChange, UNDO_PATH};
 use logmesh_api::members::{FORGET_PATH, Forgotten, LEAVE_PATH, Leaving};
 use logmesh_api::{
-    baselines, deletions, forwarding, hosts, limits, retention, rules, settings, tokens, transfer, views,
+    baselines, dashboards, deletions, fields, forwarding, hosts, limits, retention, rules, settings, tokens, transfer,
+    views,
 };
 
 use super::operation::{BINARY, Operation, Parameter, QUERY, RANGE, TEXT, change, flag, json, operation, text, typed};
@@ -12,7 +14,7 @@ use super::shapes::{Login, Session};
 
 /// Returns all these operations.
 pub(super) fn all() -> Vec<Operation> {
-    [records(), saved(), alerts(), policies(), classes(), access(), members(), transfers()].concat()
+    [records(), saved(), boards(), alerts(), policies(), classes(), access(), members(), transfers()].concat()
 }
 
 fn records() -> Vec<Operation> {
@@ -67,6 +69,16 @@ fn saved() -> Vec<Operation> {
             .in_form()
             .gives(json::<views::View>()),
         operation("delete", views::PATH, "remove_view", "Removes a view.").with(&[ID]),
+        operation("get", fields::LIST_PATH, "list_fields", "Lists the saved fields.")
+            .gives(json::<Vec<fields::SavedField>>()),
+        operation("post", fields::PATH, "save_field", "Saves a field for the lines of a selector.")
+            .with(&[NAME, text("selector", "A stream selector. `{}` stands for all streams.").required("{}")])
+            .with(
+                &[text("expression", "A regular expression with a group of that name.").required("id=(?P<example>.)")],
+            )
+            .in_form()
+            .gives(json::<fields::SavedField>()),
+        operation("delete", fields::PATH, "remove_field", "Removes a saved field.").with(&[ID]),
         operation("get", baselines::LIST_PATH, "list_baselines", "Lists the saved baselines.")
             .gives(json::<Vec<baselines::Baseline>>()),
         operation(
@@ -94,6 +106,31 @@ fn saved() -> Vec<Operation> {
     ]
 }
 
+fn boards() -> Vec<Operation> {
+    let (one, all) = (json::<dashboards::Saved>(), json::<Vec<dashboards::Saved>>());
+    let version = text("version", "The version that must be the present one.");
+    vec![
+        operation("get", dashboards::LIST_PATH, "list_dashboards", "Lists the dashboards, without their panels.")
+            .with(&[flag("removed", "Lists those that an undo can bring back.")])
+            .gives(all),
+        operation("get", "/logmesh/v1/dashboards/{id}", "read_dashboard", "Returns a dashboard.")
+            .with(&[ID, text("version", "An earlier version.")])
+            .gives(one),
+        operation("get", "/logmesh/v1/dashboards/{id}/history", "list_dashboard_versions", "Lists its versions.")
+            .with(&[ID])
+            .gives(all),
+        operation("post", dashboards::PATH, "save_dashboard", "Saves a dashboard.")
+            .takes(json::<dashboards::Save>())
+            .gives(one),
+        operation("delete", dashboards::PATH, "remove_dashboard", "Removes a dashboard.")
+            .with(&[ID, version, flag("forever", "Also removes the versions that an undo needs.")])
+            .gives(one),
+        operation("post", dashboards::UNDO_PATH, "undo_dashboard", "Takes back the last change of a dashboard.")
+            .with(&[ID, version, text("to", "The version to restore instead.")])
+            .gives(one),
+    ]
+}
+
 fn alerts() -> Vec<Operation> {
     vec![
         operation("get", silences::PATH, "list_silences", "Lists the silences.")
@@ -114,6 +151,14 @@ fn alerts() -> Vec<Operation> {
             .gives(json::<Vec<receivers::Trial>>()),
         operation("get", receivers::DELIVERY_PATH, "show_delivery", "Says whether alerts reach their receivers.")
             .gives(json::<receivers::Delivery>()),
+        operation(
+            "post",
+            receivers::DELIVERY_PATH,
+            "find_recipients",
+            "Says which receivers would get the alerts of a group.",
+        )
+        .takes(json::<GroupSpec>())
+        .gives(json::<Vec<receivers::Recipients>>()),
     ]
 }
 

@@ -6,6 +6,7 @@ use logmesh_api::alerts::groups::GroupSpec;
 use logmesh_api::alerts::preview;
 use logmesh_api::costs::{self, Costs};
 use logmesh_api::export::{EXPORT_PATH, Export, HOURS_PATH, Hours, ROWS_PATH};
+use logmesh_api::matching::{self, Matching};
 use logmesh_api::slices::SEARCH_PATH;
 use logmesh_api::status::{self, Member, Segment, Status};
 use logmesh_api::tokens::{Identity, WHOAMI_PATH};
@@ -81,10 +82,20 @@ fn editing() -> Vec<Operation> {
     vec![
         over_range(WORDS_PATH, "translate_words", "Translates words to LogQL.")
             .with(&[words, QUERY, flag("force", "Reads the text as words, even if it looks like LogQL.")])
+            .with(&[flag("lasting", "Returns a query that also holds for later lines.")])
+            .with(&[text("fields", "Fields that the query must extract, with commas between them.")])
             .gives(json::<Translation>()),
         over_range(WHY_PATH, "explain_empty_search", "Says why words find nothing.")
             .with(&[words, QUERY])
             .gives(json::<Bare<Why>>()),
+        query(
+            matching::PATH,
+            "check_matching",
+            "Says whether the selectors and fields of a query have matched lately.",
+        )
+        .with(&[text("query", "A log or metric query.").required(QUERY.example), STRICT])
+        .with(&[flag("whole", "Requires a line that passes all filters.")])
+        .gives(json::<Bare<Matching>>()),
         over_range("/logmesh/v1/grafana", "translate_for_grafana", "Returns a query without the additions to LogQL.")
             .with(&[LOG])
             .gives(json::<Translation>()),
