@@ -39,6 +39,7 @@ fn run_with_the_demo(script: &mut Command) {
     let output = script.env("NO_PROXY", "*").env("no_proxy", "*").output().unwrap();
     eprint!("{}", String::from_utf8_lossy(&output.stdout));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(!mesh.nodes[0].log().contains("rmcp"), "clients can fill the log of the node");
 }
 
 /// Calls a tool for the tenant `shop`. Returns its text, which is an error if the tool says so.

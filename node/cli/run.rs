@@ -162,7 +162,7 @@ const MOVED_PARTS: &[(&str, &str)] = &[
 const THREAD_IDLE_MAX: Duration = Duration::from_secs(2);
 /// The id of the flag `--config`.
 const FILE: &str = "config";
-const LIBRARIES: &str = "chitchat=error,libp2p_swarm=warn,libp2p_tcp=warn,yamux=error";
+const LIBRARIES: &str = "chitchat=error,libp2p_swarm=warn,libp2p_tcp=warn,rmcp=off,yamux=error";
 const EXAMPLES: &str = "\
 A node without flags listens on this machine only and keeps its data in ./data.
 

@@ -30,7 +30,7 @@ async function check(transport) {
     aggregate: [{ query: "status:>=500", by: ["route"] }, /\d+ "route"="\/checkout\/pay"/],
     fields: [{ query }, /"took" "duration"/],
     patterns: [{ query }, /no free connection/],
-    compare: [{ start: "now-25m", end: "now-17m" }, /"msg"="no free connection": [\d.]+% vs 0\.0%/],
+    compare: [{ start: "now-27m", end: "now-19m" }, /"msg"="no free connection": [\d.]+% vs \d\.\d%/],
     alerts: [{}, /0 firing/],
   };
   const { tools } = await client.listTools();

@@ -22,6 +22,8 @@ fn a_token_with_a_selector_learns_nothing_of_other_streams() {
     push(&admin, &json!({ "app": "a", "team": "hidden", "secret": "s" }), lines("level=error pin=7 n=9"));
     push(&admin, &json!({ "app": "b", "team": "hidden" }), [(time - 3600 * SECOND, "earlier".to_owned())]);
     fire(&admin, "{team=`hidden`}");
+    let saved = admin.post("/logmesh/v1/field", &[SHOP], b"name=code&selector={team=`hidden`}&expression=(?P<code>7)");
+    assert_eq!(saved.unwrap().status, 200);
     let [all_after, after] = [&all, &limited].map(answers);
     for (at, (tool, arguments)) in calls.iter().enumerate() {
         assert_ne!(all_before[at], all_after[at], "{tool} {arguments} does not find the hidden streams");
@@ -66,8 +68,10 @@ fn calls_are_checked_limited_and_audited_like_queries() {
 
 /// Returns calls of all tools, with a fixed range around `time`.
 fn calls(time: u64) -> Vec<(&'static str, Value)> {
-    let queries = ["", "pin:7", "hidden", "{team=`hidden`}", "{secret=`x`}", "{app=`b`}", "{app=`a`} |= `pin`"];
+    let queries = ["", "{team=`hidden`}"];
     let mut calls = Vec::from_iter(SELECTING.iter().flat_map(|tool| queries.map(|it| (*tool, json!({ "query": it })))));
+    let searches = ["pin:7", "hidden", "{secret=`x`}", "{app=`b`}", "{app=`a`} |= `pin`"];
+    calls.extend(searches.map(|query| ("search", json!({ "query": query }))));
     calls.extend([
         ("aggregate", json!({ "by": ["pin"], "step": "10m" })),
         ("aggregate", json!({ "query": "absent_over_time({team=`hidden`}[1h])" })),

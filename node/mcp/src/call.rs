@@ -139,7 +139,8 @@ impl Call {
     /// Sets the link to a path of the page.
     pub(crate) fn link(&mut self, path: &str, parameters: &[(&str, &str)]) {
         let tenant = self.node.tenant.as_deref().map(|tenant| ("tenant", tenant));
-        self.link = format!("{}{path}?{}", self.node.url.trim_end_matches('/'), self.encode(parameters, tenant));
+        let link = format!("{}{path}?{}", self.node.url.trim_end_matches('/'), self.encode(parameters, tenant));
+        self.link = link.trim_end_matches('?').to_owned();
     }
 
     /// Adds a line that is never left out. Foreign text in `value` must be quoted.
@@ -238,7 +239,8 @@ fn parse<T: DeserializeOwned>(body: &[u8], pointer: &str) -> Result<(T, State), 
     let unreadable = |error| Failure(format!("the answer of the node cannot be read: {error}"));
     let last = serde_json::Deserializer::from_slice(body).into_iter::<Value>().try_fold(Value::Null, |_, next| next);
     let mut last = last.map_err(unreadable)?;
-    let state = State::deserialize(last.get("completeness").unwrap_or(&last)).map_err(unreadable)?;
+    let state = last.is_object().then(|| State::deserialize(last.get("completeness").unwrap_or(&last)));
+    let state = state.transpose().map_err(unreadable)?.unwrap_or_default();
     if state.error.is_some() || state.done == Some(false) {
         return Err(Failure(state.error.unwrap_or_else(|| "the answer of the node broke off".to_owned())));
     }

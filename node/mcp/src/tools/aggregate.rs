@@ -34,7 +34,7 @@ pub(super) struct Aggregate {
     /// Length of a step, such as 5m. There can be 200 steps.
     step: String,
     /// Maximum groups, up to 200, or 10 with step. Default: 10.
-    #[schemars(with = "usize")]
+    #[schemars(with = "std::num::NonZeroUsize")]
     limit: Option<usize>,
 }
 

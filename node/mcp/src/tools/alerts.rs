@@ -1,6 +1,7 @@
 //! `alerts`: the present alerts, their rules, and their changes in a time range.
 
 use logmesh_api::alerts::states::{AlertStatus, Event, GroupStatus, RULES_PATH, RuleStatus};
+use logmesh_api::matching::MatchState;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -30,7 +31,7 @@ impl Tool for Alerts {
         let parameters = [("rule", &*self.rule), ("mesh", "true"), ("limit", &(ROWS_MAX + 1).to_string())];
         let events: Vec<Event> = call.read("/logmesh/v1/alerts/history", &parameters, "/events").await?;
         let mut rules = Vec::from_iter(groups.iter().flat_map(|group| &group.rules));
-        rules.sort_by_key(|rule| (rule.health == "ok", alerts_of(rule).is_empty()));
+        rules.sort_by_key(|rule| (rule.health == "ok", alerts_of(rule).is_empty(), unmatched(rule).is_none()));
         if rules.iter().any(|rule| rule.health != "ok") {
             call.lacks("some rules have failed or were not evaluated yet, so their alerts are not known");
         }
@@ -57,6 +58,11 @@ fn alerts_of(rule: &RuleStatus) -> &[AlertStatus] {
     rule.alerting.as_ref().map_or(&[], |alerting| &alerting.alerts)
 }
 
+/// Returns the part of a rule's query that has matched nothing lately.
+fn unmatched(rule: &RuleStatus) -> Option<&str> {
+    rule.matching.as_ref().filter(|it| it.state == MatchState::Unmatched).map(|it| it.message.as_str())
+}
+
 fn show_alert(AlertStatus { labels, annotations, state, active_at, value }: &AlertStatus) -> String {
     let [state, since, value] = [state, active_at, value].map(|text| name(text));
     format!("{state} since {since}, value {value}, labels {}, annotations {}", pairs(labels), pairs(annotations))
@@ -64,7 +70,10 @@ fn show_alert(AlertStatus { labels, annotations, state, active_at, value }: &Ale
 
 fn show_rule(rule: &RuleStatus) -> String {
     let state = match rule.health.as_str() {
-        "ok" => format!("{} alerts", alerts_of(rule).len()),
+        "ok" => match unmatched(rule) {
+            Some(why) => format!("{} alerts, but it matches nothing: {}", alerts_of(rule).len(), sentence(why)),
+            None => format!("{} alerts", alerts_of(rule).len()),
+        },
         "err" => format!("failed with {}", sentence(&rule.last_error)),
         _ => "not evaluated yet".to_owned(),
     };

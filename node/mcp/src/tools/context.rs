@@ -25,7 +25,7 @@ pub(super) struct Context {
     scope: Scope,
     /// Maximum lines on each side, up to 200. Default: 10.
     #[serde(default)]
-    #[schemars(with = "usize")]
+    #[schemars(with = "std::num::NonZeroUsize")]
     limit: Option<usize>,
 }
 

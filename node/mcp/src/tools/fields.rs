@@ -1,12 +1,13 @@
 //! `fields`: the names by which lines can be selected and grouped.
 
+use logmesh_api::fields::{LIST_PATH, SavedField};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::Tool;
 use crate::answer::{Failure, List};
 use crate::call::{Call, Selection};
-use crate::text::name;
+use crate::text::{name, sentence};
 use crate::why::explain;
 
 /// Lists the labels of the selected streams, and the fields of the newest lines with their types. Use them in queries as
@@ -42,6 +43,10 @@ impl Tool for Fields {
         let fields = fields.iter().map(|it| format!("{} {} {}", name(&it.label), name(&it.kind), it.cardinality));
         let title = format!("fields of the newest {SAMPLE_LINES} lines, with their types and numbers of values there");
         call.list(List::new(title, fields));
+        // Nodes of earlier releases lack this route.
+        let saved: Vec<SavedField> = call.read(LIST_PATH, &[], "").await.unwrap_or_default();
+        let saved = saved.iter().map(|it| format!("{} {}", name(&it.name), sentence(&it.selector)));
+        call.list(List::new("saved fields, with the streams whose lines have them", saved));
         Ok(())
     }
 }

@@ -23,7 +23,7 @@ pub(super) struct Patterns {
     /// Which patterns come first. new means those that appeared last in the range. Default: frequent.
     order: Order,
     /// Maximum patterns, up to 200. Default: 20.
-    #[schemars(with = "usize")]
+    #[schemars(with = "std::num::NonZeroUsize")]
     limit: Option<usize>,
 }
 

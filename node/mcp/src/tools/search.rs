@@ -22,7 +22,7 @@ pub(super) struct Search {
     /// Which lines come first. Default: newest.
     order: Order,
     /// Maximum lines, up to 200. Default: 20.
-    #[schemars(with = "usize")]
+    #[schemars(with = "std::num::NonZeroUsize")]
     limit: Option<usize>,
 }
 
