@@ -51,6 +51,19 @@ fn the_page_is_fast_with_ten_million_lines() {
 }
 
 #[test]
+#[ignore = "a benchmark: make bench-page, or make soak"]
+fn twelve_panels_are_fast_with_ten_million_lines() {
+    let _turn = Weight::Alone.turn();
+    run_script("panels", &mut Mesh::start(3, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "5s")]));
+}
+
+#[test]
+fn a_dashboard_is_made_in_twenty_clicks_and_each_service_has_an_overview() {
+    let _turn = Weight::Alone.turn();
+    run_script("dashboards", &mut Mesh::start(3, &[("LOGMESH_HTTP_AUTH", "tokens")]));
+}
+
+#[test]
 fn top_lists_tables_and_charts_need_only_clicks() {
     let _turn = Weight::Alone.turn();
     run_script("charts", &mut Mesh::start(3, &[]));

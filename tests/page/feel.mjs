@@ -2,17 +2,11 @@
 // Prints each figure with its goal, and fails if one is missed. Needs Linux and an idle machine.
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { promisify } from "node:util";
-import { eventually, found, nodes, run, settled } from "./browser.mjs";
+import { found, nodes, run, settled } from "./browser.mjs";
+import { fill, generate, LINES, missed, report, RUNS } from "./figures.mjs";
 
-const LINES = 10e6;
-/** A little more than the average size of a generated line. */
-const LINE_BYTES = 224;
 const LIVE_SECONDS = +(process.env.LOGMESH_BENCH_LIVE_SECONDS ?? 30);
-const RUNS = 9;
-const missed = [];
 
 await run(async open => {
   await fill();
@@ -26,28 +20,6 @@ await run(async open => {
   await follow(await open());
   assert.deepEqual(missed, []);
 });
-
-function report(name, values, unit, isGood = () => true) {
-  const sorted = values.map(Math.round).sort((a, b) => a - b);
-  const median = sorted[sorted.length >> 1];
-  console.log(`${name}: ${median} ${unit}${values.length > 1 ? ` (${sorted[0]} to ${sorted.at(-1)})` : ""}`);
-  if (!isGood(median)) missed.push(name);
-}
-
-/** Sends the logs of different hosts to each node. */
-function generate(...options) {
-  const to = (url, at) => ["generate", "--to", url, "--seed", `${at + 1}`, ...options];
-  return Promise.all(nodes.map((url, at) => promisify(execFile)(process.env.LOGMESH, to(url, at))));
-}
-
-async function fill() {
-  await generate("--since", "45m", "--size", `${Math.ceil((LINES * LINE_BYTES) / nodes.length / 1e6)}MB`);
-  for (const url of nodes)
-    await eventually(async () => {
-      const { segments } = await (await fetch(`${url}/logmesh/v1/status`)).json();
-      assert.equal(segments.sealed_batches, segments.batches);
-    }, 600e3);
-}
 
 /** Runs in the page. Notes when each part of the next answer has been painted, in milliseconds after `begun`. */
 function watch(begun) {

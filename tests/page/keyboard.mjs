@@ -47,7 +47,7 @@ await run(async open => {
     for (let n = 0; n < 3; n++) await new Promise(requestAnimationFrame);
   });
   await focused(".row.open.error .detail *");
-  await press("ArrowDown", "ArrowDown", "ArrowDown", "ArrowDown");
+  await press(...Array(6).fill("ArrowDown"));
   await focused(".detail .pair");
   await look(page, "fields-of-a-line");
   await press("ArrowDown", "i");

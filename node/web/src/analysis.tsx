@@ -104,7 +104,8 @@ export function linesWith(query: string, { by, of, merge }: Pick<Question, "by" 
   return merged.reduce(withStage, withSaved(parsed, [...by, of]));
 }
 
-const merging = (label: string, name: string): string => `| label_format ${label}="{{ mergeIds .${name} }}"`;
+/** Returns the stage that writes a field with merged ids to a label. */
+export const merging = (label: string, name: string): string => `| label_format ${label}="{{ mergeIds .${name} }}"`;
 
 /** Shows the lines of a group. They keep their own paths, so the merged one gets another label. */
 function openGroup({ by, merge }: Question, labels: Labels, window?: Range): void {
@@ -148,7 +149,7 @@ function Result(measured: Measured): VNode {
   );
 }
 
-function columnOf({ of, unit, measure: main }: Asked, measure: Measure): Column {
+export function columnOf({ of, unit, measure: main }: Asked, measure: Measure): Column {
   const title = MEASURES[measure][1] + (measure === main && of ? ` ${measure === "distinct" ? "" : "of "}${of}` : "");
   return { title, scale: needsNumbers(measure) ? scaleOf(of, unit) : NUMBER };
 }

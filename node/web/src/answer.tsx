@@ -267,7 +267,7 @@ const Help = (): VNode => (
   </a>
 );
 
-const NoNode = (): VNode => (
+export const NoNode = (): VNode => (
   <Bar kind="bad">
     <p>
       <b>{self.value ? `Node ${nameOf(self.value)}` : "This node"} does not answer.</b> It last did at{" "}
@@ -312,7 +312,7 @@ function Problem(): VNode {
 }
 
 /** Returns whether `since` is set and at least `delay` milliseconds ago. */
-function useDelay(since: number, delay: number): boolean {
+export function useDelay(since: number, delay: number): boolean {
   const [passed, setPassed] = useState(0);
   useEffect(() => {
     if (!since) return;

@@ -27,15 +27,18 @@ export function pen(canvas: HTMLCanvasElement): {
 }
 
 /** Returns the width of an element, and renders again when it changes. */
-export function useWidth(element: RefObject<HTMLElement | null>): number {
-  const [width, setWidth] = useState(0);
+export const useWidth = (element: RefObject<HTMLElement | null>): number => useLength(element, "clientWidth");
+
+/** Like `useWidth`, for either side. */
+export function useLength(element: RefObject<HTMLElement | null>, side: "clientWidth" | "clientHeight"): number {
+  const [length, setLength] = useState(0);
   useLayoutEffect(() => {
-    const observer = new ResizeObserver(() => setWidth(element.current?.clientWidth ?? 0));
-    setWidth(element.current!.clientWidth);
+    const observer = new ResizeObserver(() => setLength(element.current?.[side] ?? 0));
+    setLength(element.current![side]);
     observer.observe(element.current!);
     return () => observer.disconnect();
   }, []);
-  return width;
+  return length;
 }
 
 const MINUTE = 60e3;

@@ -38,7 +38,8 @@ function hostIn(line: Line): string {
   return host && !chosen.value.includes(host[0]) ? host[1] : "";
 }
 
-function widthOf(texts: string[], least: number, most: number): number {
+/** Returns the pixels of a column that has between `least` and `most` characters. */
+export function widthOf(texts: string[], least: number, most: number): number {
   const longest = Math.max(0, ...texts.map(({ length }) => length));
   return Math.ceil(Math.min(most, Math.max(least, longest)) * CHARACTER) + SPACE;
 }

@@ -149,7 +149,7 @@ function measured(of: string): Pick<Question, "of" | "unit"> {
 }
 
 /** Returns the unit of a field of which most values are numbers, however few different ones it has. */
-function unitOf({ unit, values }: Field): Unit | null {
+export function unitOf({ unit, values }: Field): Unit | null {
   const units = [...values.keys()].slice(0, 20).flatMap(value => amount(value)?.[1] ?? []);
   if (unit || 2 * units.length <= Math.min(20, values.size)) return unit;
   return units.find(unit => unit !== "number") ?? "number";

@@ -2,6 +2,8 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import { overviewOf } from "./dashboards/address";
+import { openBoard } from "./dashboards/link";
 import { chooseWord } from "./extract";
 import { findFields, labelName, sourcesOf, type Parser } from "./fields";
 import { Unnamed, Value } from "./filter";
@@ -10,7 +12,8 @@ import { count, exactTime, visible } from "./format";
 import { type Labels, type Line } from "./lines";
 import type { Source } from "./logql";
 import { addressOf, tenant } from "./node";
-import { around, answer } from "./search";
+import { hostOf } from "./readable";
+import { around, answer, place } from "./search";
 import { findAddress } from "./target";
 import { copy, say } from "./toast";
 import { trace } from "./trace";
@@ -58,6 +61,7 @@ export function Detail({ line }: { line: Line }): VNode {
         <Act keys="y" run={() => copyAddress(line)}>
           Copy address
         </Act>
+        <Overviews line={line} />
         <span class="gap" />
         <span class="dim mono wide">{exactTime(line)}</span>
       </div>
@@ -81,9 +85,22 @@ export function Detail({ line }: { line: Line }): VNode {
   );
 }
 
-const Act = ({ keys, run, children }: { keys: string; run: () => void; children: string }): VNode => (
+/** The buttons for the overviews of the line's service and host. A host that only the text names has none. */
+function Overviews({ line }: { line: Line }): VNode {
+  const [label, host] = hostOf(line) ?? [];
+  const { labels, metadata } = line;
+  const open = (name: string, value: string) => () => openBoard({ ...overviewOf(name, value), span: place.value.span });
+  return (
+    <>
+      {labels.service_name && <Act run={open("service_name", labels.service_name)}>Service overview</Act>}
+      {label && (labels[label] ?? metadata[label]) && <Act run={open(label, host!)}>Host overview</Act>}
+    </>
+  );
+}
+
+const Act = ({ keys, run, children }: { keys?: string; run: () => void; children: string }): VNode => (
   <button type="button" class="btn" tabIndex={-1} data-stop onClick={run}>
-    {children} <kbd class="wide">{keys}</kbd>
+    {children} {keys && <kbd class="wide">{keys}</kbd>}
   </button>
 );
 

@@ -11,7 +11,7 @@ import { COUNT } from "./question";
 import { Ranking } from "./ranking";
 import { answer, go, place } from "./search";
 import type { Range } from "./time";
-import { linesOf, type Metric, scaleOfQuery } from "./typed";
+import { linesOf, type Metric, ranksLowestFirst, scaleOfQuery } from "./typed";
 
 /** Most series that are drawn and listed. */
 const SERIES_MAX = 200;
@@ -56,7 +56,7 @@ export function Graph(): VNode {
 
 function Series({ query, range, metric }: { query: string; range: Range; metric: Metric }): VNode {
   const { points } = metric;
-  const isLowestFirst = /^\s*(bottomk|sort)\b/.test(query);
+  const isLowestFirst = ranksLowestFirst(query);
   const curves = useMemo(() => {
     const ranked = metric.curves.map(curve => [summarise(curve).values[0] ?? 0, curve] as const);
     ranked.sort(([a], [b]) => (isLowestFirst ? a - b : b - a));
@@ -96,7 +96,8 @@ function Series({ query, range, metric }: { query: string; range: Range; metric:
   );
 }
 
-function summarise(curve: Curve): Curve {
+/** Returns the mean, the least, the greatest and the last value of a curve. */
+export function summarise(curve: Curve): Curve {
   const numbers = numbersOf(curve);
   const mean = numbers.reduce((sum, n) => sum + n, 0) / numbers.length;
   const values = [mean, Math.min(...numbers), Math.max(...numbers), curve.values.at(-1)];

@@ -3,6 +3,8 @@
 import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { overviewOf } from "./dashboards/address";
+import { BoardLink } from "./dashboards/link";
 import { bytes, count, length, plural, visible } from "./format";
 import { getJson } from "./node";
 import { Command } from "./shell";
@@ -209,6 +211,8 @@ const Row = ({ host }: { host: Host }): VNode => (
 const Name = ({ name, id, labels }: Host): VNode => (
   <span class="node-name" title={[name, id, ...Object.entries(labels).map(label => label.join("="))].join("\n")}>
     <span class="dot" />
-    <b>{visible(name)}</b>
+    <BoardLink board={overviewOf("host", name)}>
+      <b>{visible(name)}</b>
+    </BoardLink>
   </span>
 );

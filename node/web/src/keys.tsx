@@ -2,6 +2,7 @@
 
 import { createRef, type VNode } from "preact";
 import { alertOnThis } from "./alerts/draft";
+import { addToDashboard } from "./dashboards/add";
 import { copyAddress, copyLine, followLine, showAround } from "./detail";
 import { toggleDifferences } from "./differences";
 import { chooseWord } from "./extract";
@@ -48,6 +49,7 @@ const SHORTCUTS: [keys: string, text: string][] = [
   ["b", "Top list or chart"],
   ["B", "Group by a word of the line"],
   ["A", "Alert on this"],
+  ["D", "Add to dashboard"],
   ["s", "Download"],
   ["o", "Order"],
   ["w", "Wrap"],
@@ -61,6 +63,12 @@ const ANYWHERE: Record<string, () => unknown> = {
   "?": showHelp,
   u: switchZone,
   m: () => go({ view: place.value.view === "mesh" ? "logs" : "mesh" }),
+};
+
+const ON_DASHBOARDS: Record<string, () => unknown> = {
+  ...ANYWHERE,
+  "/": () => focus("main input"),
+  t: () => place.value.board && openRange(),
 };
 
 const IN_LOGS: Record<string, () => unknown> = {
@@ -83,6 +91,7 @@ const IN_LOGS: Record<string, () => unknown> = {
   b: () => showTab(place.value.tab === "chart" ? "lines" : "chart"),
   B: onLine(chooseWord),
   A: alertOnThis,
+  D: addToDashboard,
   s: openDownload,
   o: () => (newestFirst.value = !newestFirst.value),
   w: () => (wrap.value = !wrap.value),
@@ -128,11 +137,12 @@ function onKey(event: KeyboardEvent): void {
   if (event.ctrlKey || event.metaKey || event.altKey) return;
   // The dialog does not exist before the user has signed in.
   if (!dialog.current || document.querySelector("dialog[open], :popover-open")) return;
-  const group = target.closest(".levels, .fields, .patterns, .detail, .diff");
+  const group = target.closest(".levels, .fields, .patterns, .detail, .diff, .excerpt");
   const by = { ArrowDown: 1, ArrowUp: -1 }[key];
   const isTyping = target.matches("input, select, #query");
   let act: (() => unknown) | undefined;
   if (group && by) act = () => moveWithin(group, target, by);
+  else if (place.value.view === "dashboards") act = isTyping ? undefined : ON_DASHBOARDS[key];
   else if (key === "Escape") act = !busy.value && (isTyping || target.closest(".detail")) ? focusActive : back;
   else if (!isTyping) {
     const isLogs = place.value.view === "logs";

@@ -54,7 +54,7 @@ export function toLine(labels: Labels, [ns, text, extra]: Stream["values"][numbe
 const byTime = (a: Line, b: Line): number => (a.ns < b.ns ? -1 : a.ns > b.ns ? 1 : 0);
 
 /** Converts an answer to lines in the order of time. Streams come newest first when read backwards. */
-function toLines(streams: Stream[], isBackward: boolean): Line[] {
+export function toLines(streams: Stream[], isBackward: boolean): Line[] {
   const lines = streams.flatMap(({ stream, values }) => {
     const own = values.map(value => toLine(stream, value));
     return isBackward ? own.reverse() : own;

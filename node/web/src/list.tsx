@@ -371,10 +371,10 @@ function Row({ line, before, at, top, isActive }: RowProps): VNode {
 }
 
 /** Levels whose names do not fit into their column, or say nothing. */
-const LEVELS: Record<string, string> = { critical: "crit", unknown: "" };
+export const LEVELS: Record<string, string> = { critical: "crit", unknown: "" };
 
 /** The time of a line. What it shares with the line above is paler. */
-function timeOf(line: Line, before: Line | undefined, isLong: boolean): VNode {
+export function timeOf(line: Line, before: Line | undefined, isLong: boolean): VNode {
   const written = (one: Line) => (isLong ? `${day(one.time)} ${clock(one.time, 8)}` : clock(one.time, 12));
   const [text, other] = [written(line), before ? written(before) : ""];
   let same = 0;

@@ -133,7 +133,8 @@ export function finder(query: string): RegExp | null {
   return longestFirst.length ? new RegExp(longestFirst.join("|"), flags) : null;
 }
 
-const escaped = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+/** Returns the regular expression for a text. */
+export const escaped = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
 
 function wholeWords(text: string): string {
   const [before, after] = [/^[a-z\d]/i.test(text), /[a-z\d]$/i.test(text)];

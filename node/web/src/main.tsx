@@ -9,6 +9,8 @@ import { Analysis } from "./analysis";
 import { Answer } from "./answer";
 import { theme } from "./canvas";
 import { Costs } from "./costs/view";
+import { AddDialog } from "./dashboards/add";
+import { Dashboards } from "./dashboards/view";
 import { Differences } from "./differences";
 import { checkEmpty, Empty, isEmpty } from "./empty";
 import { Experiments } from "./experiments/view";
@@ -52,11 +54,11 @@ function Header(): VNode {
   const dots = Math.min(DOTS_MAX, nodes.length || 1);
   const visit = (view: Place["view"]) => (event: Event) => {
     event.preventDefault();
-    go({ ...place.value, view });
+    go({ ...place.value, view, board: undefined });
   };
   const link = (to: Place["view"], text: string) => (
     <a
-      href={addressFor({ ...place.value, view: to })}
+      href={addressFor({ ...place.value, view: to, board: undefined })}
       aria-current={view === to ? "page" : undefined}
       onClick={visit(to)}
     >
@@ -80,6 +82,7 @@ function Header(): VNode {
       </a>
       <nav aria-label="Pages">
         {link("logs", "Logs")}
+        {link("dashboards", "Dashboards")}
         {link("alerts", "Alerts")}
         {link("experiments", "Experiments")}
         {link("costs", "Costs")}
@@ -148,6 +151,7 @@ function Logs(): VNode {
 }
 
 function View(): VNode {
+  if (place.value.view === "dashboards") return <Dashboards />;
   const logs = isEmpty.value ? <Empty /> : <Logs />;
   return { logs, alerts: <Alerts />, experiments: <Experiments />, costs: <Costs />, mesh: <Mesh /> }[place.value.view];
 }
@@ -159,6 +163,7 @@ const Page = (): VNode => (
     <Help />
     <Extract />
     <AlertDialog />
+    <AddDialog />
     <Toast />
   </>
 );

@@ -4,6 +4,7 @@ import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { readReply, request } from "./node";
 import { sentence } from "./translation";
+import { inTurns } from "./turns";
 
 /** The answer of `/logmesh/v1/matching`. */
 export interface Matching {
@@ -17,6 +18,9 @@ const PAUSE = 15_000;
 /** Milliseconds for which a query must stay the same, because someone may be typing it. */
 const DELAY = 400;
 
+/** A dashboard asks for each of its panels, and a check can take seconds. */
+const inTurn = inTurns(1);
+
 /** With `isWhole`, a line must have passed all filters of the query. */
 export function Unmatched({ query, isWhole }: { query: string; isWhole?: boolean }): VNode | null {
   const [known, setKnown] = useState<Matching | null>(null);
@@ -26,7 +30,7 @@ export function Unmatched({ query, isWhole }: { query: string; isWhole?: boolean
     const look = async () => {
       const params = { query, whole: isWhole ? "true" : undefined };
       // The query itself shows why it is refused.
-      const reply = await request("logmesh/v1/matching", params, { signal, method: "POST" })
+      const reply = await inTurn(() => request("logmesh/v1/matching", params, { signal, method: "POST" }))
         .then(readReply<Matching>)
         .catch(() => null);
       if (signal.aborted) return;

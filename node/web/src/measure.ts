@@ -11,6 +11,10 @@ export interface Asked extends Question {
   /** A log query whose lines have the fields of the question. */
   lines: string;
   range: Range;
+  /** The length of a point of the chart, if the range does not decide. */
+  step?: number;
+  /** Whether the number of all groups is not needed, which saves a query. */
+  isBrief?: boolean;
 }
 
 export interface Measured {
@@ -71,7 +75,7 @@ export async function measure(
     const found = new Map((await once(measureOf(chosen, further, to - from))).map(row => [keyOf(row.labels), row]));
     rows = rows.map(({ labels, values }) => ({ labels, values: [...values, found.get(keyOf(labels))?.values[0]] }));
   }
-  if (groups === null) {
+  if (groups === null && !asked.isBrief) {
     update(false);
     const cheapest = needsNumbers(asked.measure) ? "max" : "count";
     const lines = asked.measure === "distinct" ? withStage(asked.lines, `| ${asked.of}!=""`) : asked.lines;
@@ -83,15 +87,24 @@ export async function measure(
 const furtherMeasures = ({ measure }: Asked): Measure[] =>
   needsNumbers(measure) ? ["count", "mean", "p50", "p95", "max"] : ["count"];
 
+/** Evaluates the measure of all groups for each step. */
+export function askOverTime(asked: Asked, signal: AbortSignal): Promise<Curves & OverTime> {
+  const { range, step = stepOf(2 * (range[1] - range[0])) } = asked;
+  return askSteps(window => measureOf(asked, asked.measure, window), { range, step }, signal);
+}
+
 /** The last step can be shorter than the others. It has its own query, so that it counts no lines after the range. */
-async function askOverTime(asked: Asked, signal: AbortSignal): Promise<Curves & OverTime> {
-  const [from, to] = asked.range;
-  const step = Math.min(stepOf(2 * (to - from)), to - from);
+export async function askSteps(
+  queryFor: (window: number) => string,
+  { range: [from, to], step: wanted }: { range: Range; step: number },
+  signal: AbortSignal,
+): Promise<Curves & OverTime> {
+  const step = Math.min(wanted, to - from);
   const [count, rest] = [Math.floor((to - from) / step), (to - from) % step];
-  const query = measureOf(asked, asked.measure, step);
+  const query = queryFor(step);
   const [whole, last] = await Promise.all([
     askEvery(query, { first: from + step, step, count }, signal),
-    rest ? askOnce(measureOf(asked, asked.measure, rest), to, signal) : null,
+    rest ? askOnce(queryFor(rest), to, signal) : null,
   ]);
   const points = Array.from({ length: count + Math.sign(rest) }, (_, at): Point => {
     const window: Range = [from + at * step, Math.min(to, from + (at + 1) * step)];
@@ -111,7 +124,7 @@ export function measureOf(
   const stages = needed.map(name => `| ${name}!=""`);
   if (mayHaveErrors(lines)) stages.push("| drop __error__, __error_details__");
   if (needsNumbers(measure)) stages.push(`| unwrap ${unit === "number" ? of : `${unit}(${of})`} | __error__=""`);
-  const samples = [...stages, `[${window % 1000 ? `${window}ms` : writeLength(window)}]`].reduce(withStage, lines);
+  const samples = [...stages, `[${writeWindow(window)}]`].reduce(withStage, lines);
   const grouped = (outer: string, names: string[], inner: string) =>
     `${outer}${names.length ? ` by (${names.join(", ")}) ` : ""}(${inner})`;
   if (measure === "count") return grouped("sum", by, `count_over_time(${samples})`);
@@ -122,6 +135,9 @@ export function measureOf(
     : `${measure === "mean" ? "avg" : measure}_over_time(`;
   return `${call}${samples}) by (${by.join(", ")})`;
 }
+
+/** Writes milliseconds as a duration of LogQL. */
+export const writeWindow = (window: number): string => (window % 1000 ? `${window}ms` : writeLength(window));
 
 /** The list shows lines on which a stage has failed, so they count. A metric query would refuse them. */
 function mayHaveErrors(query: string): boolean {
@@ -139,5 +155,6 @@ function only({ lines, by }: Asked, rows: Curve[]): string {
     const half = some.length >> 1;
     return half ? `(${any(some.slice(0, half))} or ${any(some.slice(half))})` : test(some[0].labels);
   };
-  return withStage(lines, `| ${any(rows)}`);
+  // The nodes cache by the text of a query, so it must not depend on the ranks.
+  return withStage(lines, `| ${any([...rows].sort((a, b) => (test(a.labels) < test(b.labels) ? -1 : 1)))}`);
 }

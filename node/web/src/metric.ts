@@ -61,7 +61,8 @@ export function withPoint(all: Curves, point: Curves, at: number): Curves {
     curve.values[at] = values[0];
     curves.set(keyOf(labels), curve);
   }
-  return { ...(all.complete ? point : all), curves: [...curves.values()], bytes: all.bytes + point.bytes };
+  const warnings = [...(all.warnings ?? []), ...(point.warnings ?? [])];
+  return { ...(all.complete ? point : all), warnings, curves: [...curves.values()], bytes: all.bytes + point.bytes };
 }
 
 /** A point includes its own nanosecond, but a range on the page excludes its end. */

@@ -7,7 +7,7 @@ import { Choice, refine } from "./filter";
 import { count, moment, plural, visible } from "./format";
 import { focusActive } from "./list";
 import { quote, withStage } from "./logql";
-import { ask, bounds } from "./node";
+import { ask, bounds, type Reply } from "./node";
 import { type Answer, answer, note, place, showTab, untilStopped } from "./search";
 import { type Range, stepOf } from "./time";
 
@@ -28,8 +28,19 @@ const current = computed(() => (found.value?.of === answer.value ? found.value :
 export const patterns = computed(() => {
   if (!current.value || current.value.error) return null;
   const { of, patterns } = current.value;
-  const step = stepOf(of.range[1] - of.range[0]);
-  const [from, to] = place.value.selection ?? of.range;
+  return rankPatterns(patterns, of.range, place.value.selection ?? of.range);
+});
+
+export interface Ranked extends Pattern {
+  /** The time of its first sample. */
+  first: number;
+  isNew: boolean;
+  lines: number;
+}
+
+/** Counts the lines of each pattern in a part of the range, and puts the new ones first. */
+export function rankPatterns(patterns: Pattern[], range: Range, [from, to] = range): Ranked[] {
+  const step = stepOf(range[1] - range[0]);
   const sum = (samples: Pattern["samples"]) => samples.reduce((all, [, n]) => all + n, 0);
   const begin = Math.min(...patterns.map(({ samples }) => samples[0][0] * 1000));
   const end = Math.max(...patterns.map(({ samples }) => samples[samples.length - 1][0] * 1000)) + step;
@@ -43,7 +54,10 @@ export const patterns = computed(() => {
     })
     .filter(({ lines }) => lines)
     .sort((a, b) => +b.isNew - +a.isNew || b.lines - a.lines);
-});
+}
+
+export const askPatterns = (query: string, range: Range, signal: AbortSignal): Promise<Reply<Pattern[]>> =>
+  ask("patterns", { query, ...bounds(range), step: stepOf(range[1] - range[0]) / 1000 }, signal);
 
 export function togglePatterns(): void {
   showTab(place.value.tab === "patterns" ? "lines" : "patterns");
@@ -55,9 +69,8 @@ function load(): (() => void) | void {
   const of = answer.value;
   if (!of?.lines || patterns.value) return;
   const controller = untilStopped();
-  const params = { query: of.query, ...bounds(of.range), step: stepOf(of.range[1] - of.range[0]) / 1000 };
   found.value = null;
-  ask<Pattern[]>("patterns", params, controller.signal).then(
+  askPatterns(of.query, of.range, controller.signal).then(
     reply => {
       note(reply);
       found.value = { of, patterns: reply.data };
@@ -78,41 +91,55 @@ export function Patterns(): VNode {
         <span class="wide">Over the whole range</span>
         <span>Pattern</span>
       </div>
-      <ul>
-        {all?.slice(0, SHOWN_MAX).map(({ pattern, samples, first, isNew, lines }) => (
-          <Choice
-            key={pattern}
-            class="pattern"
-            label={`${plural(lines, "line")}${isNew ? ", new" : ""}: ${pattern.slice(0, 200)}`}
-            only={() => filter("|>", pattern)}
-            not={() => filter("!>", pattern)}
-          >
-            <span class="num">{count(lines)}</span>
-            <Spark samples={samples} range={answer.value!.range} />
-            <bdi class="mono" dir="ltr" title={visible(pattern)} onClick={() => filter("|>", pattern)}>
-              {visible(pattern.slice(0, 600))
-                .split(/(<_>)/)
-                .map((part, at) => (at % 2 ? <i>{part}</i> : part))}
-            </bdi>
-            {isNew && <span class="new">new at {moment(first, 5)}</span>}
-          </Choice>
-        ))}
-      </ul>
+      {all && <PatternList patterns={all} range={answer.value!.range} filter={filter} />}
       {!all && (
         <p class="note">{error ? `No patterns: ${error}.` : "The nodes are reading all lines of the range …"}</p>
       )}
       {all?.length === 0 && <p class="note">No lines match.</p>}
-      {all && all.length > SHOWN_MAX && (
-        <p class="note">{plural(all.length - SHOWN_MAX, "rarer pattern")} not shown.</p>
-      )}
     </section>
   );
 }
 
+interface ListProps {
+  patterns: Ranked[];
+  range: Range;
+  filter: (op: "|>" | "!>", pattern: string) => void;
+}
+
+export const PatternList = ({ patterns, range, filter }: ListProps): VNode => (
+  <>
+    <ul>
+      {patterns.slice(0, SHOWN_MAX).map(({ pattern, samples, first, isNew, lines }) => (
+        <Choice
+          key={pattern}
+          class="pattern"
+          label={`${plural(lines, "line")}${isNew ? ", new" : ""}: ${pattern.slice(0, 200)}`}
+          only={() => filter("|>", pattern)}
+          not={() => filter("!>", pattern)}
+        >
+          <span class="num">{count(lines)}</span>
+          <Spark samples={samples} range={range} />
+          <bdi class="mono" dir="ltr" title={visible(pattern)} onClick={() => filter("|>", pattern)}>
+            {visible(pattern.slice(0, 600))
+              .split(/(<_>)/)
+              .map((part, at) => (at % 2 ? <i>{part}</i> : part))}
+          </bdi>
+          {isNew && <span class="new">new at {moment(first, 5)}</span>}
+        </Choice>
+      ))}
+    </ul>
+    {patterns.length > SHOWN_MAX && (
+      <p class="note">{plural(patterns.length - SHOWN_MAX, "rarer pattern")} not shown.</p>
+    )}
+  </>
+);
+
+/** Adds the filter for a pattern. It would read <name> as a capture, and does not allow two in a row. */
+export const withPattern = (query: string, op: "|>" | "!>", pattern: string): string =>
+  withStage(query, `${op} ${quote(pattern.replace(/(<[A-Za-z_]\w*>)+/g, "<_>"))}`);
+
 async function filter(op: "|>" | "!>", pattern: string): Promise<void> {
-  // A filter would read <name> as a capture, and does not allow two in a row.
-  const stage = `${op} ${quote(pattern.replace(/(<[A-Za-z_]\w*>)+/g, "<_>"))}`;
-  await refine({ query: withStage(place.value.query, stage), tab: op === "|>" ? "lines" : "patterns" });
+  await refine({ query: withPattern(place.value.query, op, pattern), tab: op === "|>" ? "lines" : "patterns" });
   if (op === "|>") focusActive();
   else document.getElementById("patterns")?.focus();
 }

@@ -16,18 +16,24 @@ interface PopoverProps {
   children: (close: () => void) => ComponentChildren;
 }
 
+/** Fewest pixels below a button in which its panel opens. */
+const ROOM_MIN = 180;
+
 export function Popover({ class: kind, label, name, width, onOpen, children }: PopoverProps): VNode {
   const id = useId();
   const button = useRef<HTMLButtonElement>(null);
   const panel = useRef<HTMLDivElement>(null);
   const position = () => {
-    const { left, bottom } = button.current!.getBoundingClientRect();
+    const { left, top, bottom } = button.current!.getBoundingClientRect();
     const fitted = Math.min(width, innerWidth - 16);
+    // A button at the bottom of the window has its panel above it.
+    const isAbove = innerHeight - bottom < ROOM_MIN && top > innerHeight - bottom;
     Object.assign(panel.current!.style, {
       left: `${Math.min(left, innerWidth - fitted - 8)}px`,
-      top: `${bottom + 4}px`,
+      top: isAbove ? "auto" : `${bottom + 4}px`,
+      bottom: isAbove ? `${innerHeight - top + 4}px` : "auto",
       width: `${fitted}px`,
-      maxHeight: `${Math.min(480, innerHeight - bottom - 12)}px`,
+      maxHeight: `${Math.min(480, (isAbove ? top : innerHeight - bottom) - 12)}px`,
     });
     onOpen();
   };
@@ -56,13 +62,15 @@ interface PickerProps extends Pick<PopoverProps, "class" | "label" | "name"> {
   choose: (name: string) => void;
   /** Lets the user make a field of a word in the text. */
   extract?: () => void;
+  /** Loads the choices. */
+  onOpen?: () => void;
 }
 
 /** Most fields in the panel. */
 const SHOWN_MAX = 60;
 
 /** The choices come from a sample of the lines, so any other name can be typed. */
-export function FieldPicker({ choices, choose, extract, ...button }: PickerProps): VNode {
+export function FieldPicker({ choices, choose, extract, onOpen, ...button }: PickerProps): VNode {
   const [typed, setTyped] = useState("");
   const wanted = typed.trim().replace(/\W/g, "_");
   const found = choices.filter(([name]) => name.toLowerCase().includes(wanted.toLowerCase()));
@@ -103,7 +111,7 @@ export function FieldPicker({ choices, choose, extract, ...button }: PickerProps
     );
   };
   return (
-    <Popover {...button} width={380} onOpen={() => setTyped("")}>
+    <Popover {...button} width={380} onOpen={() => (setTyped(""), onOpen?.())}>
       {panel}
     </Popover>
   );

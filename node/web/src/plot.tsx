@@ -1,8 +1,9 @@
 // A chart over time with its legend. Series have colours; those that are levels keep the colours of their levels.
 
+import type { Signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useMemo, useRef, useState } from "preact/hooks";
-import { axis, useWidth } from "./canvas";
+import { axis, useLength, useWidth } from "./canvas";
 import { clock, moment } from "./format";
 import { groupOf, type Labels } from "./lines";
 import { type Curve, keyOf, numbersOf, type Point } from "./metric";
@@ -23,6 +24,16 @@ interface ChartProps {
   legend: Pick<RankingProps, "names" | "columns" | "rows" | "isLowestFirst">;
   /** Shows the lines of a series, at one point or in the whole range. */
   open: ((labels: Labels, window?: Range) => void) | null;
+  /** Makes the chart a panel of a dashboard: it fills its box, and has a short legend. */
+  shared?: Shared;
+}
+
+/** The things that the charts of a dashboard have in common. */
+export interface Shared {
+  /** The time under the pointer, in any of the charts. */
+  cursor: Signal<number | null>;
+  /** Receives the times across which the pointer was dragged. */
+  zoom: (range: Range) => void;
 }
 
 interface Drawn extends Curve {
@@ -61,6 +72,13 @@ export function Chart(props: ChartProps): VNode {
       />
     );
   };
+  if (props.shared)
+    return (
+      <>
+        <Plot {...props} drawn={shown} pointed={pointed} />
+        {props.legend.names.length > 0 && <ShortLegend {...props} swatch={swatch} point={point} />}
+      </>
+    );
   return (
     <>
       <h2 class="caption">{props.title}</h2>
@@ -69,6 +87,30 @@ export function Chart(props: ChartProps): VNode {
     </>
   );
 }
+
+/** Lists the series in a line, each with its first value. */
+const ShortLegend = ({ legend, open, swatch, point }: ChartProps & NonNullable<RankingProps["legend"]>): VNode => (
+  <ul class="legend" onPointerLeave={() => point(null)}>
+    {legend.rows.map(({ labels, values }) => {
+      const name = <bdi class="mono">{nameOf(labels, legend.names)}</bdi>;
+      return (
+        <li key={keyOf(labels)} onPointerEnter={() => point(keyOf(labels))}>
+          {swatch(labels)}
+          {open ? (
+            <button type="button" onClick={() => open(labels)}>
+              {name}
+            </button>
+          ) : (
+            name
+          )}
+          <span class="dim" title={legend.columns[0].title}>
+            {write(values[0], legend.columns[0].scale)}
+          </span>
+        </li>
+      );
+    })}
+  </ul>
+);
 
 function colour(curves: Curve[]): Drawn[] {
   const levelOf = ({ labels }: Curve) => Object.keys(labels).length === 1 && (labels.detected_level ?? labels.level);
@@ -116,31 +158,43 @@ function frameOf(drawn: Drawn[], { points, range, scale, isAdditive }: ChartProp
 function Plot({ drawn, pointed, ...props }: ChartProps & { drawn: Drawn[]; pointed: string | null }): VNode {
   const box = useRef<HTMLDivElement>(null);
   const width = useWidth(box);
-  const height = width < 600 ? 180 : 260;
-  const { points, range, open } = props;
-  const frame = useMemo(() => frameOf(drawn, props, [width, height]), [drawn, width]);
+  const boxHeight = useLength(box, "clientHeight");
+  const { points, range, open, shared } = props;
+  const height = shared ? boxHeight : width < 600 ? 180 : 260;
+  const frame = useMemo(() => frameOf(drawn, props, [width, height]), [drawn, width, height]);
   const paths = useMemo(() => drawn.map((curve, at) => pathOf(curve, frame.tops[at], points, frame)), [frame]);
   const [cursor, setCursor] = useState<Cursor | null>(null);
   const locate = ({ clientX, clientY }: MouseEvent) => {
     const { left, top } = box.current!.getBoundingClientRect();
     return nearest(frame, points, clientX - left, clientY - top);
   };
+  const brush = useBrush(range, width, shared?.zoom);
+  const moveTo = (next: Cursor | null) => {
+    setCursor(next);
+    if (shared) shared.cursor.value = next && points[next.at].time;
+  };
   const onClick = (event: MouseEvent) => {
+    if (brush.hasDragged.current) return;
     const { at, series } = locate(event);
     if (drawn[series]) open?.(drawn[series].labels, points[at].window);
   };
   const here = cursor && points[cursor.at] ? cursor : null;
+  const dragged = brush.times?.map(frame.x);
   const chosen = drawn.some(({ key }) => key === pointed) ? pointed : null;
   return (
     <div
       ref={box}
       class={`chart${open ? " opens-lines" : ""}`}
-      onPointerMove={event => setCursor(locate(event))}
-      onPointerLeave={() => setCursor(null)}
+      {...brush.handlers}
+      onPointerMove={event => {
+        moveTo(locate(event));
+        brush.extend(event);
+      }}
+      onPointerLeave={() => moveTo(null)}
       onClick={onClick}
     >
-      <svg width={width} height={height} role="img" aria-label={`${props.title}. The table below has the values.`}>
-        {width > 0 && <Grid frame={frame} range={range} width={width} height={height} />}
+      <svg width={width} height={height} role="img" aria-label={props.title + (shared ? "" : HAS_TABLE)}>
+        {width > 0 && height > 0 && <Grid frame={frame} range={range} width={width} height={height} />}
         {here && <path class="pointer" d={`M${frame.x(points[here.at].time)} ${TOP}V${height - BOTTOM}`} />}
         {drawn
           .map(({ key, colour, isDashed }, at) => (
@@ -153,10 +207,56 @@ function Plot({ drawn, pointed, ...props }: ChartProps & { drawn: Drawn[]; point
             />
           ))
           .reverse()}
+        {shared && !here && <SharedPointer cursor={shared.cursor} frame={frame} height={height} />}
+        {dragged && (
+          <path class="dragged" d={`M${dragged[0]} ${TOP}H${dragged[1]}V${height - BOTTOM}H${dragged[0]}z`} />
+        )}
       </svg>
-      {here && <Readout {...props} drawn={drawn} cursor={here} left={frame.x(points[here.at].time)} width={width} />}
+      {here && !dragged && (
+        <Readout {...props} drawn={drawn} cursor={here} left={frame.x(points[here.at].time)} width={width} />
+      )}
     </div>
   );
+}
+
+const HAS_TABLE = ". The table below has the values.";
+
+/** A component of its own, so that a move of the pointer does not draw all charts again. */
+const SharedPointer = ({ cursor, frame, height }: Pick<Shared, "cursor"> & { frame: Frame; height: number }) =>
+  cursor.value === null ? null : <path class="pointer" d={`M${frame.x(cursor.value)} ${TOP}V${height - BOTTOM}`} />;
+
+/** Pixels by which the pointer must move to drag instead of click. */
+const DRAG_MIN = 6;
+
+/** Lets people drag across a chart, if it can zoom. `times` are those between the start and the pointer. */
+function useBrush([from, to]: Range, width: number, zoom?: Shared["zoom"]) {
+  const [times, setTimes] = useState<Range | null>(null);
+  const start = useRef<number | null>(null);
+  const hasDragged = useRef(false);
+  const timesOf = ({ clientX, currentTarget }: PointerEvent): Range => {
+    const left = (currentTarget as Element).getBoundingClientRect().left + LEFT;
+    const timeAt = (x: number) => from + Math.min(1, Math.max(0, (x - left) / (width - LEFT - RIGHT))) * (to - from);
+    return [timeAt(Math.min(start.current!, clientX)), timeAt(Math.max(start.current!, clientX))];
+  };
+  const end = () => {
+    start.current = null;
+    setTimes(null);
+  };
+  const onPointerDown = (event: PointerEvent) => {
+    if (!zoom || event.button) return;
+    [start.current, hasDragged.current] = [event.clientX, false];
+    (event.currentTarget as Element).setPointerCapture(event.pointerId);
+  };
+  const extend = (event: PointerEvent) => {
+    if (start.current === null) return;
+    hasDragged.current ||= Math.abs(event.clientX - start.current) >= DRAG_MIN;
+    if (hasDragged.current) setTimes(timesOf(event));
+  };
+  const onPointerUp = (event: PointerEvent) => {
+    if (start.current !== null && hasDragged.current) zoom!(timesOf(event));
+    end();
+  };
+  return { times, hasDragged, extend, handlers: { onPointerDown, onPointerUp, onPointerCancel: end } };
 }
 
 const Grid = ({

@@ -5,10 +5,12 @@ import { computed, effect, signal, untracked } from "@preact/signals";
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { alertOnThis } from "./alerts/draft";
+import { addToDashboard } from "./dashboards/add";
 import { annotate, createEditor, replace } from "./editor";
 import { fields } from "./fieldlist";
 import { visible } from "./format";
 import { recent, saved } from "./history";
+import { Icon } from "./icon";
 import { focusActive } from "./list";
 import { toggleLive } from "./live";
 import { ALL, isLogQuery } from "./logql";
@@ -48,6 +50,18 @@ export function Query(): VNode {
       {isLogQuery(place.value.query) && (
         <button type="button" class="btn box" aria-pressed={live.value} onClick={toggleLive}>
           Live <kbd class="wide">l</kbd>
+        </button>
+      )}
+      {mayTry("save") && (
+        <button
+          type="button"
+          class="btn box"
+          aria-label="Add to dashboard"
+          title="Add to dashboard (D)"
+          onClick={addText}
+        >
+          <Icon name="panels" isLarge />
+          <span class="wide">Add to dashboard</span>
         </button>
       )}
       {mayTry("alert") && (
@@ -123,6 +137,12 @@ async function submit(): Promise<void> {
 function alertOnText(): void {
   if (text().trim() !== current.value) submit();
   alertOnThis();
+}
+
+/** Like `alertOnText`. Only the node can tell words from a metric query, so this waits for the search. */
+async function addText(): Promise<void> {
+  if (text().trim() !== current.value) await submit();
+  addToDashboard();
 }
 
 function onKeyDown(event: KeyboardEvent): boolean {

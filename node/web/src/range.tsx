@@ -4,7 +4,7 @@ import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { answer } from "./search";
-import { describe, parseSpan, type Span } from "./time";
+import { describe, parseSpan, type Range, type Span } from "./time";
 import { canSwitchZone, otherZoneName, switchZone, zoneName } from "./zone";
 
 const isOpen = signal(false);
@@ -22,7 +22,14 @@ const CHOICES: [string, number][] = [
   ["Last 30 days", 30 * 86400e3],
 ];
 
-export function RangeButton({ span, choose }: { span: Span; choose: (span: Span) => void }): VNode {
+interface RangeProps {
+  span: Span;
+  /** The bounds that are shown, if they are not those of the present. */
+  range?: Range;
+  choose: (span: Span) => void;
+}
+
+export function RangeButton({ span, range, choose }: RangeProps): VNode {
   const reach = (span: Span): void => {
     isOpen.value = false;
     choose(span);
@@ -31,7 +38,7 @@ export function RangeButton({ span, choose }: { span: Span; choose: (span: Span)
   const button = useRef<HTMLButtonElement>(null);
   // The bounds of a moving range change with each answer.
   answer.value;
-  const [name, bounds] = describe(span);
+  const [name, bounds] = describe(span, range);
   const isShown = isOpen.value;
   useLayoutEffect(() => {
     if (!isShown) return;

@@ -12,7 +12,7 @@ const MESSAGES = (
 const TIME = /^(ts?|time(stamp|millis|local|iso8601)?|date(time)?|asctime|tdate|realtimetimestamp)$/;
 const LEVEL = /^((log)?level(name|value|no)?|lvl|l|(error)?severity(text|number)?)$/;
 /** Labels and metadata that name a host, the most exact first. */
-const HOSTS = [
+export const HOSTS = [
   "host",
   "hostname",
   "host_name",

@@ -1,6 +1,7 @@
 // The state of a search: what the address says, what nodes answered, and what is selected in it.
 
 import { batch, computed, effect, signal } from "@preact/signals";
+import { type Board, readBoard, writeBoard } from "./dashboards/address";
 import { type Design, readDesign, writeDesign } from "./experiments/design";
 import { GROUPS, groupOf, type Group, type Line, Lines, SAME_TIME, type Start } from "./lines";
 import { ALL, finder, isLogQuery, selector } from "./logql";
@@ -41,11 +42,13 @@ export const readCompareOptions = (read: (name: string) => string | null | undef
 
 /** What an address says. */
 export interface Place extends Search {
-  view: "logs" | "alerts" | "experiments" | "costs" | "mesh";
+  view: "logs" | "dashboards" | "alerts" | "experiments" | "costs" | "mesh";
   /** It has its own range, because an experiment lasts much longer than most searches. */
   experiment?: Design;
   /** The range and the selector of the view of costs, as `since` and `query`. */
   costs?: Record<string, string>;
+  /** The open dashboard; none for the list of all. */
+  board?: Board;
   tab: "lines" | "patterns" | "chart";
   question: Question;
   /** Whether "What is different here?" is open. */
@@ -171,10 +174,11 @@ export function within({ range, step, bars }: Bars, selection: Range | null): Re
 export function readAddress(): Place {
   const params = new URLSearchParams(location.search);
   tenant.value = params.get("tenant") || (caller.value?.tenants?.[0] ?? "");
-  const views = ["alerts", "experiments", "costs", "mesh"] as const;
+  const views = ["dashboards", "alerts", "experiments", "costs", "mesh"] as const;
   const view = views.find(view => location.pathname.endsWith(`/${view}`)) ?? "logs";
   if (view === "experiments") return { ...placeOf(new URLSearchParams()), view, experiment: readDesign(params) };
   if (view === "costs") return { ...placeOf(new URLSearchParams()), view, costs: Object.fromEntries(params) };
+  if (view === "dashboards") return { ...placeOf(new URLSearchParams()), view, board: readBoard(params) };
   return { ...placeOf(params), view };
 }
 
@@ -221,6 +225,7 @@ export function addressFor(of: Place): string {
   }
   if (view === "experiments" && of.experiment) writeDesign(of.experiment, params);
   if (view === "costs") for (const name of ["since", "query"]) if (of.costs?.[name]) params.set(name, of.costs[name]);
+  if (view === "dashboards" && of.board) writeBoard(of.board, params);
   if (tenant.value) params.set("tenant", tenant.value);
   const text = params.toString().replaceAll("%2F", "/").replaceAll("%3A", ":").replaceAll("%2C", ",");
   return `${view === "logs" ? "./" : view}${text ? `?${text}` : ""}`;
@@ -545,9 +550,9 @@ export function select(selection: Range | null, isStep = true): void {
   }
 }
 
-/** Shows a line among the others of its stream. */
-export async function around(line: Line): Promise<void> {
-  target.value = await findTarget(await findAddress(line, answer.value!.query));
+/** Shows a line that `query` has found among the others of its stream. */
+export async function around(line: Line, query = answer.value!.query): Promise<void> {
+  target.value = await findTarget(await findAddress(line, query));
   await go({ ...placeAround(target.value), compare: false });
 }
 
@@ -588,6 +593,8 @@ export async function recheck(): Promise<void> {
 }
 
 effect(() => {
+  // A dashboard sets its own name.
+  if (place.value.view === "dashboards") return;
   const names = { logs: textOf(place.value), alerts: "Alerts", experiments: "Experiments", costs: "Costs", mesh: "Mesh" };
   const name = names[place.value.view];
   document.title = name ? `${name} · Logmesh` : "Logmesh";

@@ -29,10 +29,10 @@ const BARS_MAX = 180;
 export const stepOf = (span: number): number => STEPS.find(step => span / step <= BARS_MAX) ?? STEPS[STEPS.length - 1];
 
 /** Returns the current bounds of a range. A moving range begins at a full bar, so that bars keep their place. */
-export function rangeOf(span: Span): Range {
+export function rangeOf(span: Span, stepFor = stepOf): Range {
   if ("from" in span) return [span.from, span.to];
   const to = Date.now();
-  const step = stepOf(span.since);
+  const step = stepFor(span.since);
   return [Math.floor((to - span.since) / step) * step, to];
 }
 
@@ -98,8 +98,7 @@ export function parseSpan(text: string, now = Date.now()): Span | null {
 }
 
 /** Describes a range in words: its length, and its bounds. */
-export function describe(span: Span): [string, string] {
-  const [from, to] = rangeOf(span);
+export function describe(span: Span, [from, to] = rangeOf(span)): [string, string] {
   const sameDay = date(from) === date(to);
   const parts = to - from < 5 * 60e3 ? 8 : 5;
   const bounds = `${moment(from, parts)} – ${sameDay ? clock(to, parts) : moment(to, parts)} ${zoneName(to)}`;

@@ -18,7 +18,7 @@ export interface Metric extends Curves {
 /** Most series of a result that was too large. */
 const CUT_SERIES = 100;
 /** Most points of a series. Only a window that is shorter than the usual step needs so many. */
-const POINTS_MAX = 720;
+export const POINTS_MAX = 720;
 
 /** Evaluates a query over time. A query that ranks its series is evaluated once, unless `show` says otherwise. */
 export async function askMetric(
@@ -47,10 +47,16 @@ export async function askMetric(
     const points = Array.from({ length: count }, (_, at) => pointAt(first + at * step));
     return await asked(points, false, early => askEvery(query, { first, step, count }, signal, early));
   } catch (error) {
-    if (!hasStatus(error, 400) || !/maximum number of series|needs? more/.test(error.message)) throw error;
+    if (!isTooLarge(error)) throw error;
     return once(`topk(${CUT_SERIES}, ${query}\n)`, true);
   }
 }
+
+/** Returns whether a query was refused because its result has too many series. */
+export const isTooLarge = (error: unknown): boolean =>
+  hasStatus(error, 400) && /maximum number of series|needs? more/.test(error.message);
+
+export const ranksLowestFirst = (query: string): boolean => /^\s*(bottomk|sort)\b/.test(query);
 
 /** Returns the log query for the lines of a series, or none if the query reads no lines. */
 export function linesOf(query: string, labels: Labels): string | null {
@@ -85,7 +91,7 @@ export function scaleOfQuery(query: string): Scale {
 const tokensOf = (query: string): Token[] => lex(query).filter(({ kind }) => kind !== "blank");
 
 /** Finds the first log query in a metric query, the length of its window and its offset, in milliseconds. */
-function read(query: string): { lines: string | null; window: number; offset: number } {
+export function read(query: string): { lines: string | null; window: number; offset: number } {
   const tokens = tokensOf(query);
   const first = tokens.findIndex(({ text }) => text === "{");
   const found = { lines: first < 0 ? null : "", window: 0, offset: 0 };

@@ -14,7 +14,7 @@ const thousands = (symbols: string[]) => symbols.map((symbol, at) => [1000 ** at
 
 export const NUMBER: Scale = { units: thousands(["", "k", "M", "G", "T"]), factor: 1 };
 export const BYTES: Scale = { units: thousands([" B", " kB", " MB", " GB", " TB", " PB"]), factor: 1 };
-const SECONDS: Scale = {
+export const SECONDS: Scale = {
   units: [
     [1e-9, " ns"],
     [1e-6, " µs"],

@@ -25,8 +25,16 @@ export const translate = async ({ query, words }: Search, range: Range, signal: 
   (await askOwn<Translation>("words", { words, query, ...bounds(range) }, signal)).data;
 
 /** Like `translate`, for a query that is kept. It also finds the lines of streams that the range lacks. */
-export const translateLasting = async ({ query, words }: Search, range: Range, signal?: AbortSignal) =>
-  (await askOwn<Translation>("words", { words, query, lasting: "true", ...bounds(range) }, signal)).data;
+export async function translateLasting(
+  { query, words }: Search,
+  range: Range,
+  signal?: AbortSignal,
+  /** The names of further fields that the query must extract. */
+  fields?: string[],
+): Promise<Translation> {
+  const params = { words, query, lasting: "true", fields: fields?.join(), ...bounds(range) };
+  return (await askOwn<Translation>("words", params, signal)).data;
+}
 
 /** Returns the likely translation of plain words, so that their search need not wait for the node's. */
 export function guessQuery({ query, words }: Search): string | null {

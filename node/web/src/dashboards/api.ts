@@ -1,0 +1,102 @@
+// Dashboards as the nodes store them, and the requests for them. `deploy/manual/dashboards.md` describes the fields.
+
+import { ask, bounds, getJson, request } from "../node";
+import type { Question } from "../question";
+import type { Range } from "../time";
+import type { Box } from "./layout";
+
+export const KINDS = {
+  chart: "Chart",
+  top: "Top list",
+  table: "Table",
+  number: "Number",
+  lines: "Lines",
+  patterns: "Patterns",
+  heading: "Heading",
+} as const;
+export type Kind = keyof typeof KINDS;
+
+/** A panel without its place on the grid. Its question applies only to a log query. */
+export interface Content extends Partial<Omit<Question, "show">> {
+  /** A newer node can send a kind that this page does not know. */
+  kind: Kind;
+  title?: string;
+  description?: string;
+  query?: string;
+  words?: string;
+  columns?: readonly string[];
+  legend?: string;
+  more?: { query: string; legend?: string }[];
+  format?: string;
+  suffix?: string;
+  reduce?: string;
+}
+
+export type Panel = Content & Box;
+
+export interface Variable {
+  name: string;
+  title?: string;
+  label?: string;
+  query?: string;
+  values?: string[];
+  multiple?: boolean;
+  default?: string[];
+  all?: string;
+}
+
+export interface Dashboard {
+  name: string;
+  description?: string;
+  since?: string;
+  refresh?: string;
+  shared?: boolean;
+  variables?: Variable[];
+  panels: Panel[];
+}
+
+/** A version of a dashboard. */
+export interface Saved {
+  id: string;
+  name: string;
+  version: string;
+  selector: string | null;
+  author: string | null;
+  saved: string;
+  change: string;
+  panels: number;
+  shared: boolean;
+  removed: boolean;
+  editable: boolean;
+  /** Lists and removals have none. */
+  dashboard?: Dashboard;
+}
+
+/** The node's limit for the name of a dashboard. The page keeps titles as short. */
+export const NAME_MAX = 100;
+
+const ALL_PATH = "logmesh/v1/dashboards";
+const PATH = "logmesh/v1/dashboard";
+
+export const readAll = (signal?: AbortSignal): Promise<Saved[]> => getJson(ALL_PATH, signal);
+export const readRemoved = (signal: AbortSignal): Promise<Saved[]> => getJson(`${ALL_PATH}?removed=true`, signal);
+export const readOne = (id: string): Promise<Saved> => getJson(`${ALL_PATH}/${encodeURIComponent(id)}`);
+export const readHistory = (id: string, signal: AbortSignal): Promise<Saved[]> =>
+  getJson(`${ALL_PATH}/${encodeURIComponent(id)}/history`, signal);
+
+/** Saves a change of `base`, or a new dashboard. The node refuses it if `base` is outdated, or if the name is taken. */
+export async function save(dashboard: Dashboard, base?: Saved): Promise<Saved> {
+  const body = JSON.stringify({ dashboard, id: base?.id, version: base?.version ?? "" });
+  return (await request(PATH, {}, { method: "POST", body, headers: { "Content-Type": "application/json" } })).json();
+}
+
+export const remove = async ({ id, version }: Saved): Promise<Saved> =>
+  (await request(PATH, { id, version }, { method: "DELETE" })).json();
+
+/** Takes back the last change, or restores the version `to`. */
+export const undo = async ({ id, version }: Saved, to?: string): Promise<Saved> =>
+  (await request(`${PATH}/undo`, { id, version, to }, { method: "POST" })).json();
+
+/** Returns the values of a label in the selected streams, or without a label the names of all. */
+export const askLabels = (label: string, query: string | undefined, range: Range, signal?: AbortSignal) =>
+  ask<string[]>(label ? `label/${encodeURIComponent(label)}/values` : "labels", { query, ...bounds(range) }, signal);

@@ -1,0 +1,93 @@
+// Keeps the answer of a panel current. Panels take turns, because browsers and nodes limit the queries that run at once.
+
+import { signal } from "@preact/signals";
+import { useLayoutEffect, useState } from "preact/hooks";
+import { members } from "../members";
+import { type Completeness, toMissing } from "../node";
+import { hasStatus } from "../send";
+import { inTurns } from "../turns";
+import { type Answer, askSearch, type Asking, isMetric } from "./answers";
+import { type Content, KINDS } from "./api";
+import type { Frame } from "./frame";
+import { askMetrics } from "./metrics";
+
+/** The end of the last attempt to answer a panel. A failure has no answer, not even an earlier one. */
+export interface Outcome {
+  answer?: Answer;
+  error?: string;
+  /** The reasons why lines may be missing. */
+  gaps: string[];
+  /** Whether the last seconds of forwarders may be on the way. */
+  isRecent?: boolean;
+}
+
+/** The outcome of each panel on the page; none while it waits for one. */
+export const outcomes = signal<ReadonlyMap<object, Outcome | null>>(new Map());
+
+/** Most panels that ask at once. The rest of the page needs connections, too. */
+const ASKING_MAX = 4;
+/** Milliseconds before each further attempt, if a tenant's limit refuses a query. */
+const PAUSES = [1000, 2000, 4000];
+
+const inTurn = inTurns(ASKING_MAX);
+
+/** Returns a text that is equal for panels with the same answer. */
+export const identityOf = (content: Content): string =>
+  JSON.stringify(
+    Object.entries(content)
+      .filter(([name]) => !/^(title|description|[xywh])$/.test(name))
+      .sort(),
+  );
+
+/** Returns the last outcome of a panel, and whether it belongs to another frame or content. */
+export function useOutcome(content: Content, frame: Frame, isCounted: boolean) {
+  const [attempt, setAttempt] = useState(0);
+  const key = JSON.stringify([identityOf(content), frame, attempt]);
+  const [state, setState] = useState<{ key: string; outcome?: Outcome }>({ key: "" });
+  useLayoutEffect(() => {
+    const running = new AbortController();
+    const report = (outcome?: Outcome | null) => {
+      const others = [...outcomes.peek()].filter(([other]) => other !== running);
+      if (isCounted) outcomes.value = new Map(outcome === undefined ? others : [...others, [running, outcome]]);
+    };
+    report(null);
+    inTurn(() => outcomeOf(content, frame, running.signal)).then(outcome => {
+      if (running.signal.aborted) return;
+      setState({ key, outcome });
+      report(outcome);
+    });
+    return () => {
+      running.abort();
+      report();
+    };
+  }, [key]);
+  return { outcome: state.outcome, isOld: state.key !== key, retry: () => setAttempt(attempt + 1) };
+}
+
+async function outcomeOf(content: Content, frame: Frame, signal: AbortSignal): Promise<Outcome> {
+  for (let failures = 0; ; failures++) {
+    const said: Completeness[] = [];
+    try {
+      signal.throwIfAborted();
+      const answer = await askPanel({ content, frame, signal, note: reply => said.push(reply) });
+      const isRecent = said.some(({ forwarders }) => forwarders === "recent");
+      return { answer, gaps: [...new Set(said.flatMap(gapsOf))], isRecent };
+    } catch (error) {
+      if (!hasStatus(error, 429) || failures >= PAUSES.length) return { error: (error as Error).message, gaps: [] };
+      await new Promise(done => setTimeout(done, PAUSES[failures]));
+    }
+  }
+}
+
+function askPanel(asking: Asking): Promise<Answer> {
+  const { content } = asking;
+  if (!Object.hasOwn(KINDS, content.kind))
+    throw new Error(`this release cannot draw a panel of the kind “${content.kind}”`);
+  return isMetric(content) ? askMetrics(asking) : askSearch(asking);
+}
+
+function gapsOf({ complete, missing = [], warnings = [], forwarders }: Completeness): string[] {
+  const told = missing.length ? missing.map(cause => toMissing(cause, members.peek()).text) : warnings;
+  if (told.length) return told;
+  return !complete ? ["not all nodes have answered"] : forwarders === "late" ? ["a forwarder is late"] : [];
+}

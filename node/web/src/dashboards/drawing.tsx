@@ -1,0 +1,127 @@
+// Draws the answer of a panel with the charts and lists of the search.
+
+import type { VNode } from "preact";
+import { useMemo } from "preact/hooks";
+import { CHARACTER, serviceOf, widthOf } from "../columns";
+import { visible } from "../format";
+import { groupOf, type Labels, type Line } from "../lines";
+import { LEVELS, timeOf } from "../list";
+import { finder } from "../logql";
+import { keyOf } from "../metric";
+import { PatternList, withPattern } from "../patterns";
+import { Chart, type Shared } from "../plot";
+import { nameOf, Ranking } from "../ranking";
+import { valueOf } from "../readable";
+import { around, go } from "../search";
+import { textOfLine } from "../text";
+import type { Range } from "../time";
+import { say } from "../toast";
+import { write } from "../units";
+import { type Answer, searchFor, type Values } from "./answers";
+import type { Content } from "./api";
+
+interface DrawingProps {
+  content: Content;
+  title: string;
+  answer: Answer;
+  shared: Shared;
+}
+
+export function Drawing(props: DrawingProps): VNode {
+  const { values, lines, patterns, query, range } = props.answer;
+  if (values?.rows.length) return <Figures {...props} values={values} />;
+  if (lines?.length) return <Excerpt {...props} lines={lines} />;
+  if (!patterns?.length) return <p class="nothing">{values ? "No values" : "No lines"} in this range</p>;
+  const filter = (op: "|>" | "!>", pattern: string) =>
+    go({ ...searchFor(withPattern(query, op, pattern), range), tab: op === "|>" ? "lines" : "patterns" });
+  return (
+    <div class="patterns scrolls" role="group" aria-label={props.title} tabIndex={0}>
+      <PatternList patterns={patterns} range={range} filter={filter} />
+    </div>
+  );
+}
+
+function Figures({ content: { kind }, title, answer, values, shared }: DrawingProps & { values: Values }): VNode {
+  const { chart, linesOf, names, columns, rows } = values;
+  const open = linesOf && ((labels: Labels, window?: Range) => go(linesOf(labels, window)));
+  if (chart)
+    return (
+      <Chart {...chart} {...{ title, open, shared }} range={answer.range} scale={columns[0].scale} legend={values} />
+    );
+  if (kind !== "number")
+    return (
+      <div class="scrolls" role="group" aria-label={title} tabIndex={0}>
+        <Ranking key={`${names} ${columns.length}`} {...values} open={open} hasBars={kind === "top"} />
+      </div>
+    );
+  const texts = rows.map(({ values }) => visible(write(values[0], columns[0].scale)));
+  return (
+    <div
+      class="numbers"
+      style={{ "--count": rows.length, "--longest": Math.max(...texts.map(({ length }) => length)) }}
+    >
+      {rows.map(({ labels }, at) => (
+        <button key={keyOf(labels)} type="button" disabled={!open} onClick={() => open?.(labels)}>
+          <strong>{texts[at]}</strong>
+          {names.length > 0 && <bdi class="dim">{nameOf(labels, names)}</bdi>}
+        </button>
+      ))}
+    </div>
+  );
+}
+
+/** Most characters that are drawn of a line, and of a column. */
+const SHOWN_MAX = { line: 300, column: 24 };
+
+function Excerpt({ content, title, answer, lines }: DrawingProps & { lines: NonNullable<Answer["lines"]> }): VNode {
+  const { columns = [] } = content;
+  const context = useMemo(() => ({ columns, wanted: finder(answer.query), trace: null }), [answer]);
+  const hasDays = answer.range[1] - answer.range[0] > 86400e3;
+  const cells = columns.map(name => (line: Line) => valueOf(line, name) ?? "");
+  if (new Set(lines.map(({ line }) => serviceOf(line))).size > 1) cells.unshift(serviceOf);
+  const widths = cells.map(cell =>
+    widthOf(
+      lines.map(({ line }) => cell(line)),
+      1,
+      SHOWN_MAX.column,
+    ),
+  );
+  const template = [(hasDays ? 17 : 13) * CHARACTER, 46, ...widths].map(width => `${width}px`).join(" ");
+  const rows = lines.map(({ line, query }, at) => {
+    const open = () => around(line, query).catch(error => say(error.message));
+    return (
+      <div
+        key={at}
+        class={`row ${groupOf(line.level)}`}
+        role="row"
+        tabIndex={at ? -1 : 0}
+        data-stop
+        onClick={() => getSelection()?.toString() || open()}
+        onKeyDown={({ key }) => key === "Enter" && open()}
+      >
+        <div class="l" role="none">
+          {timeOf(line, lines[at - 1]?.line, hasDays)}
+          <span class="lv" role="gridcell">
+            {LEVELS[line.level] ?? line.level}
+          </span>
+          {cells.map((cell, index) => (
+            <span key={index} class="s" role="gridcell">
+              {visible(cell(line).slice(0, SHOWN_MAX.line)).replaceAll("\n", " ")}
+            </span>
+          ))}
+          {textOfLine(line, SHOWN_MAX.line, context)}
+        </div>
+      </div>
+    );
+  });
+  return (
+    <div
+      class="excerpt scrolls mono"
+      role="grid"
+      aria-label={title}
+      style={{ "--columns": `${template} minmax(0, 1fr)` }}
+    >
+      {rows}
+    </div>
+  );
+}

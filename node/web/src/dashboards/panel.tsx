@@ -1,0 +1,109 @@
+// A panel: its title, whether its answer is current and complete, and the answer.
+
+import type { ComponentChildren, VNode } from "preact";
+import { useMemo } from "preact/hooks";
+import { useDelay } from "../answer";
+import { clock, visible } from "../format";
+import { Unmatched } from "../matching";
+import type { Shared } from "../plot";
+import type { Place } from "../search";
+import { sentence } from "../translation";
+import { searchOf } from "./answers";
+import { type Content, KINDS } from "./api";
+import { type Outcome, useOutcome } from "./asking";
+import { Drawing } from "./drawing";
+import type { Frame } from "./frame";
+import { Link } from "./link";
+import { titleWith } from "./variables";
+
+export interface PanelProps {
+  content: Content;
+  frame: Frame;
+  shared: Shared;
+  /** Whether it is shown in a dialog, and does not belong to the open dashboard. */
+  isPreview?: boolean;
+  /** The buttons before and after the title. */
+  grip?: ComponentChildren;
+  menu?: ComponentChildren;
+}
+
+export const titleOf = ({ title, kind }: Content, { choices }: Frame): string =>
+  visible(title ? titleWith(title, choices) : Object.hasOwn(KINDS, kind) ? KINDS[kind] : "Panel");
+
+export function PanelView(props: PanelProps): VNode {
+  const { content, frame, grip, menu } = props;
+  if (content.kind !== "heading") return <Answered {...props} />;
+  return (
+    <header>
+      {grip}
+      <h2>{titleOf(content, frame)}</h2>
+      <span class="gap" />
+      {menu}
+    </header>
+  );
+}
+
+/** Milliseconds for which nothing shows that a panel is loading. */
+export const QUIET = 200;
+
+function Answered({ content, frame, shared, isPreview, grip, menu }: PanelProps): VNode {
+  const { outcome, isOld, retry } = useOutcome(content, frame, !isPreview);
+  const isWaiting = useDelay(
+    useMemo(() => (isOld ? performance.now() : 0), [isOld]),
+    QUIET,
+  );
+  const title = titleOf(content, frame);
+  const { answer, error } = outcome ?? {};
+  const search = useMemo(() => searchIfValid(content, frame), [content, frame]);
+  // Moving a panel or a pointer draws nothing again.
+  const drawing = useMemo(() => answer && <Drawing {...{ content, title, answer, shared }} />, [answer, title]);
+  return (
+    <>
+      <header>
+        {grip}
+        <h2 title={visible(content.description ?? title)}>
+          {search && !isPreview ? <Link to={search}>{title}</Link> : title}
+        </h2>
+        <span class="remark">{answer?.note}</span>
+        <State outcome={isWaiting ? undefined : outcome} isWaiting={isWaiting} frame={frame} />
+        {menu}
+      </header>
+      {answer && <Unmatched query={answer.query} />}
+      <div class={`body${isWaiting ? " old" : ""}`} aria-busy={isOld} inert={isPreview}>
+        {drawing}
+        {error && !isWaiting && (
+          <div class="failed scrolls">
+            <p>{sentence(error)}</p>
+            <button type="button" class="btn box" onClick={retry}>
+              Try again
+            </button>
+          </div>
+        )}
+      </div>
+    </>
+  );
+}
+
+/** The answer of the panel says why its query cannot be filled in. */
+function searchIfValid(content: Content, frame: Frame): Place | null {
+  try {
+    return searchOf(content, frame);
+  } catch {
+    return null;
+  }
+}
+
+function State({ outcome, isWaiting, frame }: { outcome?: Outcome; isWaiting: boolean; frame: Frame }): VNode | null {
+  if (!outcome) return isWaiting ? <span class="state busy">Loading…</span> : null;
+  if (outcome.error) return <span class="state bad">Failed</span>;
+  const { gaps } = outcome;
+  return gaps.length ? (
+    <span class="state lacking" title={`Lines may be missing. ${gaps.map(sentence).join(" ")}`}>
+      Incomplete
+    </span>
+  ) : (
+    <span class="state whole" title={`Complete as of ${clock(frame.asked)}`}>
+      <span>Complete</span>
+    </span>
+  );
+}
