@@ -94,7 +94,7 @@ function Form({ rule, saved, close }: Opened & { close: () => void }): VNode {
       {!rule.group.selector && <Unmatched query={edit.query} />}
       {isAlert && !rule.group.selector && <Preview group={alone} />}
       {isAlert && <Recipients group={alone} />}
-      <Problem text={theirs ? "someone has changed this rule meanwhile, so yours is not saved. Theirs is:" : error} />
+      <Problem text={theirs ? "someone has changed this rule meanwhile, so yours is not saved. Theirs is below" : error} />
       {theirs && <Theirs saved={theirs} />}
       <form id="draft" class="line last" onSubmit={submit}>
         {theirs && (

@@ -60,11 +60,10 @@ export const pairsOf = ({ severity, ...others }: Labels = {}): Pair[] => [
 /** A row for each pair after the `skipped` ones. */
 export function PairRows({ noun, pairs, change, skipped = 0 }: PairsProps & { noun: string; skipped?: number }): VNode {
   const row = ([name, value]: Pair, at: number) => (
-    <div key={at} class="pair">
+    <div key={at} class="pair-row">
       <input
         ref={input => input?.setCustomValidity(problemOf(pairs, at))}
         form="draft"
-        class="mono"
         aria-label={`Name of ${noun} ${at + 1 - skipped}`}
         aria-invalid={!!name && !!problemOf(pairs, at)}
         autocomplete="off"
