@@ -92,6 +92,21 @@ pub struct Samples {
 }
 
 impl Alert {
+    /// Returns a firing alert that comes from no rule.
+    pub(crate) fn own(labels: &[(&str, &str)], summary: String, since: Timestamp) -> Self {
+        Self {
+            labels: labels.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            annotations: [("summary".to_owned(), summary)].into(),
+            value: 1.0,
+            active_at: since,
+            fired_at: Some(since),
+            resolved_at: None,
+            quoted: None,
+            lines: Vec::new(),
+            link: None,
+        }
+    }
+
     /// Blanks deleted texts, and returns whether the alert had any.
     pub(crate) fn blank(&mut self, texts: &Texts) -> bool {
         let mut has_changed = self.link.take_if(|link| texts.are_in(link)).is_some();
@@ -110,6 +125,12 @@ impl Alert {
 }
 
 impl Notice {
+    /// Returns a notice for alerts that come from no rule.
+    pub(crate) fn own(tenant: String, group: &str, rule: &str, at: Timestamp, alerts: Vec<Alert>) -> Self {
+        let group = GroupKey { tenant, namespace: "logmesh".to_owned(), name: group.to_owned() };
+        Self { group, selector: None, rule: rule.to_owned(), namesake: 0, interval: Duration::from_mins(1), at, alerts }
+    }
+
     /// Removes the alerts that may quote erased records, and blanks deleted texts in the others.
     pub(crate) fn erase(&mut self, masks: &Masks) {
         self.alerts.retain(|alert| !alert.quoted.as_ref().is_some_and(|quoted| masks.outdates(quoted)));

@@ -11,6 +11,7 @@ mod sent;
 #[cfg(test)]
 pub(crate) mod tests;
 mod trial;
+mod unable;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -62,6 +63,8 @@ struct State {
     /// The deletions whose records and texts no outbox has.
     masks: Arc<Masks>,
     next_sweep: Instant,
+    /// Since when this node warns of members that cannot send to some receivers.
+    unable_since: Option<Timestamp>,
 }
 
 /// A delivery that is about to begin.
@@ -80,7 +83,8 @@ impl Notifier {
         external_url: String,
     ) -> Self {
         let (table, silences, masks) = (Arc::default(), Silences::default(), Arc::default());
-        let state = Mutex::new(State { table, outboxes: BTreeMap::new(), silences, masks, next_sweep: Instant::now() });
+        let (outboxes, next_sweep) = (BTreeMap::new(), Instant::now());
+        let state = Mutex::new(State { table, outboxes, silences, masks, next_sweep, unable_since: None });
         let (has_work, has_progress) = (Notify::new(), Notify::new());
         Self { policies, deleted, metrics, external_url, state, has_work, has_progress, trial_turn: Default::default() }
     }

@@ -39,7 +39,7 @@ pub struct Receiver {
     pub(crate) tenants: Vec<String>,
     /// Empty unless the receiver is PagerDuty.
     pub(crate) routing_key: String,
-    kind: Kind,
+    pub(crate) kind: Kind,
     matchers: Option<Matchers>,
     origin: String,
     to: Vec<String>,
@@ -218,10 +218,14 @@ pub fn put(
     Ok(Some(table.put(&key, text, None, now).map_err(PolicyError::from)?))
 }
 
-/// Returns the live members that cannot send to receivers of this kind, because their release does not know it.
-pub fn unable_nodes(seen: &Seen, kind: &Kind) -> Vec<NodeId> {
-    let is_new = matches!(kind, Kind::Email | Kind::PagerDuty);
-    let live = seen.view.peers.iter().filter(|(_, peer)| is_new && peer.live).map(|(node, _)| *node);
+/// Returns whether the last release ignores receivers of this kind.
+pub fn is_new_kind(kind: &Kind) -> bool {
+    matches!(kind, Kind::Email | Kind::PagerDuty)
+}
+
+/// Returns the live members that cannot send to the [new kinds](is_new_kind).
+pub fn unable_nodes(seen: &Seen) -> Vec<NodeId> {
+    let live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node);
     live.filter(|node| seen.facts.get(node).is_some_and(|facts| lacks_pagers(facts))).collect()
 }
 

@@ -106,7 +106,9 @@ async fn read_receiver(uri: &Uri, body: Body) -> Result<(NewReceiver, ListedRece
 /// Refuses while a member would evaluate rules without sending their alerts to such a receiver.
 fn refuse_older_members(app: &App, kind: &Kind) -> Result<(), Refused> {
     let seen = app.seen.borrow();
-    let Some(node) = receivers::unable_nodes(&seen, kind).into_iter().next() else { return Ok(()) };
+    let Some(node) = receivers::unable_nodes(&seen).into_iter().find(|_| receivers::is_new_kind(kind)) else {
+        return Ok(());
+    };
     let (name, kind) = (seen.called(node), kind.word());
     let sentence = format!("the member {name} runs a release that cannot send to the kind {kind}; upgrade it first");
     Err(Refused::new(StatusCode::CONFLICT, sentence))

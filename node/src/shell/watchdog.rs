@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use logmesh_alerts::alert::Observation;
-use logmesh_alerts::receivers::unable_nodes;
 use logmesh_alerts::rule::Group;
 use logmesh_alerts::watchdog::{self, CHECKS, Facts, Trouble, Troubles};
 use logmesh_api::problems::{self, NEARLY_FULL};
@@ -38,6 +37,8 @@ pub(super) async fn run(app: &SharedApp) -> Outcome {
             let found = troubles(app).await?;
             announce(app, &found);
             *own.lock() = found;
+            let seen = app.seen.borrow().clone();
+            app.alerts.notifier.warn_of_unable_nodes(&seen, app.node);
             sleep(watchdog::interval(watch_after)).await;
         }
         app.alerts.ruler.set_built_in(None);
@@ -76,8 +77,7 @@ async fn troubles(app: &App) -> Result<Troubles, Failure> {
     let down = app.jobs.states().into_iter().filter(|(_, job)| matches!(job.phase, Phase::Down));
     troubles.set(Trouble::Job, down.map(|(name, _)| format!("the job {name} is down; the node's log has the details")));
     let failing = app.alerts.ruler.failing().into_iter();
-    let failing = failing.map(|rule| format!("{rule} fails; `logmesh alerts` shows why"));
-    troubles.set(Trouble::Rule, unsent(app).into_iter().chain(failing));
+    troubles.set(Trouble::Rule, failing.map(|rule| format!("{rule} fails; `logmesh alerts` shows why")));
     let now = Clock::timestamp();
     let expiring = app.certificates.all().into_iter().filter(|(_, at)| *at < now.saturating_add(CERTIFICATE_NOTICE));
     let certificates = expiring.map(|(path, at)| {
@@ -86,17 +86,6 @@ async fn troubles(app: &App) -> Result<Troubles, Failure> {
     });
     troubles.set(Trouble::Certificate, certificates);
     Ok(troubles)
-}
-
-/// Names a member whose release cannot send to a receiver. It does not know that, so the first of the others tells.
-fn unsent(app: &App) -> Option<String> {
-    let seen = app.seen.borrow().clone();
-    app.alerts.notifier.receivers(&seen, &app.config.own.name).into_iter().find_map(|receiver| {
-        let unable = unable_nodes(&seen, &receiver.kind);
-        let is_first = seen.view.peers.range(..app.node).all(|(node, peer)| !peer.live || unable.contains(node));
-        let (node, name) = (seen.called(*unable.first().filter(|_| is_first)?), receiver.name);
-        Some(format!("the member {node} runs a release that cannot send its alerts to the receiver {name}; upgrade it"))
-    })
 }
 
 /// Evaluates one rule of the built-in group.

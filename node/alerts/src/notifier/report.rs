@@ -9,7 +9,7 @@ use logmesh_runtime::facts::FAILING_RECEIVERS;
 
 use super::{Notifier, Outbox};
 use crate::message::outgoing;
-use crate::receivers::unable_nodes;
+use crate::receivers::{is_new_kind, unable_nodes};
 use crate::rule::{Group, Rule};
 
 /// The reason and the beginning of the failures of each receiver, by its id.
@@ -37,7 +37,7 @@ impl Notifier {
                 Some(Failure { node: node.clone(), reason, since })
             };
             let listed = outbox.receiver.listed();
-            let unable = unable_nodes(seen, &listed.kind).into_iter().map(|node| Failure {
+            let unable = unable_nodes(seen).into_iter().filter(|_| is_new_kind(&listed.kind)).map(|node| Failure {
                 node: seen.called(node),
                 reason: TOO_OLD.to_owned(),
                 since: rfc3339(outbox.receiver.added),
@@ -105,4 +105,4 @@ impl Notifier {
 }
 
 const TOO_OLD: &str =
-    "its release cannot send to this kind of receiver, which misses the alerts that it evaluates; upgrade it";
+    "the release of a node cannot send to this kind, so the alerts of its rules are missing; upgrade it";

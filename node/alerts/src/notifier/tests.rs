@@ -244,9 +244,9 @@ fn the_recipients_of_a_rule_are_known_before_it_fires() {
     }
 }
 
-#[test]
-fn a_member_of_an_earlier_release_is_reported_for_the_kinds_that_it_lacks() {
-    let node = Node::new([receiver("hook", Kind::Webhook), receiver("mail", Kind::Email)]);
+#[tokio::test(start_paused = true)]
+async fn a_member_of_an_earlier_release_is_reported_for_the_kinds_that_it_lacks() {
+    let node = Node::new([receiver("hook", Kind::Webhook), receiver("p", Kind::PagerDuty)]);
     let mut seen = Seen::default();
     for (at, (live, keys)) in
         [(true, &["version"][..]), (true, &["version", PAGERS]), (true, &[]), (false, &["version"])].iter().enumerate()
@@ -258,6 +258,11 @@ fn a_member_of_an_earlier_release_is_reported_for_the_kinds_that_it_lacks() {
     }
     let nodes = |listed: ListedReceiver| Vec::from_iter(listed.failures.into_iter().map(|failure| failure.node));
     assert_eq!(Vec::from_iter(node.notifier.receivers(&seen, "own").into_iter().map(nodes)), [vec![], vec!["n0"]]);
+    for (own, seen, expected) in [(9, &seen, ""), (1, &seen, "p: "), (1, &seen, ""), (1, &Seen::default(), "p: ")] {
+        node.notifier.warn_of_unable_nodes(seen, NodeId::from_bytes([own; 32]));
+        tokio::time::advance(SECOND).await;
+        assert_eq!(node.deliver(Verdict::Delivered), expected, "the first node sends a trigger, and later a resolve");
+    }
 }
 
 struct Node {
@@ -338,7 +343,9 @@ impl Node {
 }
 
 fn describe(content: &Content) -> Vec<String> {
-    let name = |labels: &Pairs, has_ended| format!("{}{}", if has_ended { "-" } else { "" }, labels["host"]);
+    let name = |labels: &Pairs, has_ended| {
+        format!("{}{}", if has_ended { "-" } else { "" }, labels.get("host").map_or("", String::as_str))
+    };
     match content {
         Content::Alerts(message) => {
             let alerts = message.shown.iter().map(|&at| &message.notice.alerts[at]);

@@ -9,11 +9,11 @@ use logmesh_runtime::clock::{Clock, rfc3339};
 use super::Notifier;
 use super::samples::Batch;
 use super::sending::{self, Content};
-use crate::alert::{Alert, GroupKey, Notice, Pairs};
+use crate::alert::{Alert, Notice, Pairs};
 use crate::message::text::{cut, one_line};
 use crate::message::{Message, incident_of, outgoing};
 use crate::receivers::client::Verdict;
-use crate::receivers::{Format, RESEND_PAUSE, Receiver};
+use crate::receivers::{Format, Receiver};
 
 impl Notifier {
     /// Sends a trial to the receiver `name`, or to all, from the node `node`. Returns the result for each.
@@ -47,21 +47,12 @@ fn content(receiver: &Receiver, node: &str, external_url: &str) -> Content {
     }
     let summary = format!("This is a trial of the receiver {}. Nothing is wrong.", receiver.name);
     let alert = Alert {
-        // The time makes each trial a new alert for Alertmanager.
-        labels: pairs([("alertname", RULE), ("node", node), ("time", &rfc3339(at))]),
-        annotations: pairs([("summary", &summary)]),
-        value: 1.0,
-        active_at: at,
-        fired_at: Some(at),
-        resolved_at: None,
-        quoted: None,
         lines: vec!["Real alerts show a few of their lines here.".to_owned()],
         link: Some(format!("{}/alerts", external_url.trim_end_matches('/'))),
+        // The time makes each trial a new alert for Alertmanager.
+        ..Alert::own(&[("alertname", RULE), ("node", node), ("time", &rfc3339(at))], summary, at)
     };
-    let (group, rule) =
-        (GroupKey { tenant, namespace: "logmesh".to_owned(), name: "trial".to_owned() }, RULE.to_owned());
-    let notice = Notice { group, selector: None, rule, namesake: 0, interval: RESEND_PAUSE, at, alerts: vec![alert] };
-    let mut notice = outgoing::prepare(notice);
+    let mut notice = outgoing::prepare(Notice::own(tenant, "trial", RULE, at, vec![alert]));
     let mut ended = Vec::new();
     if receiver.format == Format::PagerDuty {
         // A trial must not look urgent, or leave an incident open.
