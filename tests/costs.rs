@@ -56,6 +56,25 @@ fn a_preview_says_why_a_rule_matches_nothing_and_its_advice_works() {
 }
 
 #[test]
+fn a_rule_keeps_the_saved_field_that_it_was_added_with() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let client = mesh.client(0);
+    let save = |expression: &str| {
+        let form = format!("name=job&selector={{app=`cron`}}&expression={expression}");
+        assert!(client.post("/logmesh/v1/field", &[], form.as_bytes()).unwrap().status < 300);
+    };
+    let add = |more: &str| client.post(&format!("{RULES}?name=r&action=drop&words=job:tick{more}"), &[], b"").unwrap();
+    save("ran (?P<job>[a-z]*)");
+    assert!(add("").text().contains("name that tenant"));
+    assert_eq!(add("&tenant=default").status, 204);
+    save("(?P<job>tick)");
+    ["cron", "other"].iter().for_each(|app| push(&client, &json!({"app": app}), &at_once(["ran tick", "lost tick"])));
+    assert_eq!(Vec::from_iter(find_all(&client, r#"{app="cron"}"#).lines.into_keys()), ["lost tick"]);
+    assert_eq!(count(&client, r#"{app="other"}"#), 2);
+}
+
+#[test]
 fn a_sample_has_whole_traces_from_members_and_forwarders_and_counts_a_retry_once() {
     let _turn = Weight::Heavy.turn();
     let mesh = members(2);

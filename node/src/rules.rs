@@ -12,6 +12,7 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use logmesh_analysis::capture::Capture;
 use logmesh_analysis::words::TEXT_BYTES_MAX as WORDS_BYTES_MAX;
 use logmesh_api::hosts::ID_LABEL;
 use logmesh_collect::known_value;
@@ -92,9 +93,9 @@ impl Definition {
         }
     }
 
-    /// Returns the filter for a search in words.
-    pub(crate) fn filter_for(words: &str) -> Result<String, String> {
-        condition::translate(words)
+    /// Returns the filter for a search in words, which can test `saved` fields.
+    pub(crate) fn filter_for(words: &str, saved: &[Capture]) -> Result<String, String> {
+        condition::translate(words, saved)
     }
 
     /// Tells whether the rule has a filter or samples. Release 393e3fe ignores such a rule.
@@ -175,7 +176,7 @@ impl Rule {
             if words.len() > WORDS_BYTES_MAX {
                 return Err(format!("words: they have more than {WORDS_BYTES_MAX} bytes"));
             }
-            definition.filter = Some(definition.filter.take().map_or_else(|| Definition::filter_for(words), Ok)?);
+            definition.filter = Some(definition.filter.take().map_or_else(|| Definition::filter_for(words, &[]), Ok)?);
         }
         let selector = definition.selector.as_deref().map(parse_selector).transpose();
         let selector = selector.map_err(|error| format!("selector: {error}; {ONLY_LABELS}"))?;

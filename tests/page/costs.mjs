@@ -21,12 +21,15 @@ await run(async open => {
   const now = Date.now();
   await loadReal();
   await push([...probes(3000, now - 47 * HOUR, now - 25 * HOUR), ...probes(9000, now - 23 * HOUR, now - 1000)]);
+  // The other node tells of its disk a moment later.
+  const disks = async () => (await (await fetch(`${nodes[0]}/logmesh/v1/costs?since=1s`)).json()).disks;
+  await eventually(async () => assert.equal((await disks()).state, "never"));
   const page = await open(`${nodes[0]}/mesh`);
   await page.getByRole("link", { name: "Costs" }).click();
   const first = page.getByRole("region", { name: "By pattern" }).getByRole("listitem").first();
   assert.match(await first.innerText(), /^ingress .*GET \/healthz[^]*\+20\d%\s+9,000/);
   await page.locator(".answer", { hasText: "Complete." }).waitFor();
-  assert.match(await page.locator(".sum").innerText(), /Disks full\s+Never/);
+  assert.match(await page.locator(".sum").innerText(), /Disks full \(estimate\)\s+Never/);
   await look(page, "light");
 
   await first.getByRole("button", { name: /^Sample/ }).click();

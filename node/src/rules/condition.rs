@@ -1,6 +1,7 @@
 //! The filter of a rule: stages of LogQL that a record must pass. A rule stores LogQL instead of words, so that it keeps its
 //! meaning when the reading of words changes.
 
+use logmesh_analysis::capture::Capture;
 use logmesh_analysis::words::{Words, all_streams, is_meant_as_logql};
 use logmesh_logql::{Expr, FieldLimit, LabelFilter, LogExpr, ParseError, Predicate, Stage, needed_labels, parse};
 use parking_lot::Mutex;
@@ -66,13 +67,15 @@ fn read(filter: &str) -> Result<LogExpr, String> {
     }
 }
 
-/// Returns the filter for a search in words. It does not depend on any logs.
-pub(super) fn translate(words: &str) -> Result<String, String> {
+/// Returns the filter for a search in words, with the stages of the `saved` fields that it tests. It does not depend on any logs.
+pub(super) fn translate(words: &str, saved: &[Capture]) -> Result<String, String> {
     if is_meant_as_logql(words) {
         return Err("words: this is LogQL; give its selector as the selector, and its stages as the filter".to_owned());
     }
     let query = Words::read(words).and_then(|words| words.query(&all_streams(), |_| false));
-    let LogExpr { selector, stages } = query.map_err(|error| format!("words: {error}"))?;
+    let mut query = query.map_err(|error| format!("words: {error}"))?;
+    saved.iter().for_each(|field| field.add_to(&mut query, 0, false));
+    let LogExpr { selector, stages } = query;
     let all = all_streams().selector;
     let matchers = selector.matchers.into_iter().filter(|matcher| !all.matchers.contains(matcher));
     let stages = Vec::from_iter(matchers.map(|matcher| Stage::LabelFilter(LabelFilter::Text(matcher))).chain(stages));

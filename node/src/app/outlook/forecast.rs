@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use logmesh_api::costs::{Filling, Outlook};
-use logmesh_api::wording::human_bytes;
 use logmesh_protocol::retention::Terms;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -37,6 +36,7 @@ struct Course {
 /// Returns the outlook of a disk with `room_bytes` above its reserve.
 pub(super) fn forecast(classes: &[ClassUse], room_bytes: u64, now: Timestamp) -> Outlook {
     let stored = classes.iter().flat_map(|class| class.windows.values()).sum::<u64>() as f64;
+    let capacity = stored + room_bytes as f64;
     // The logs may have begun at any time within their first window.
     let first = classes.iter().filter_map(|class| class.windows.keys().next()).min();
     let is_measured = first.is_some_and(|first| hours(first.end(), now) >= MEASURED_HOURS_MIN);
@@ -47,12 +47,12 @@ pub(super) fn forecast(classes: &[ClassUse], room_bytes: u64, now: Timestamp) ->
         ..2.0 => "at the rate of about the last hour".to_owned(),
         hours => format!("at the rate of the last {hours} hours"),
     };
-    let (state, days, summary) = match follow(&mut courses, stored + room_bytes as f64) {
+    let (state, days, summary) = match follow(&mut courses, capacity) {
         _ if room_bytes == 0 => (Filling::Full, None, "full now".to_owned()),
         _ if !is_measured => (Filling::Unknown, None, TOO_NEW.to_owned()),
         End::Levels(bytes) => {
-            let most = human_bytes(rounded(bytes) as u64);
-            (Filling::Never, None, format!("never full {basis}: the records stay below about {most}"))
+            let percent = (100.0 * bytes / capacity).ceil().max(1.0);
+            (Filling::Never, None, format!("never full {basis}: the records take at most {percent} % of their space"))
         }
         End::Full(hours) => {
             let days = rounded(f64::from(hours) / 24.0);
@@ -148,7 +148,7 @@ fn rounded(number: f64) -> f64 {
     format!("{number:.1e}").parse().unwrap_or(number)
 }
 
-const TOO_NEW: &str = "unknown, because the node has too few hours of logs to measure a rate";
+const TOO_NEW: &str = "unknown, because the node has too few hours of logs to measure a rate; ask again in an hour";
 const HOUR_SECONDS: f64 = 3600.0;
 /// Minimum time over which a rate is measured.
 const MEASURED_HOURS_MIN: f64 = 0.25;

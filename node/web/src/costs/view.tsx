@@ -4,7 +4,7 @@ import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { Link } from "../alerts/active";
 import { cut, Select } from "../alerts/parts";
-import { bytes, count, length, moment, plural, share as percent, visible } from "../format";
+import { bytes, count, moment, plural, share as percent, visible } from "../format";
 import { members } from "../members";
 import { askOwn, type Reply, tenant, toMissing } from "../node";
 import { go, place, placeOf } from "../search";
@@ -15,6 +15,7 @@ import type { Amount, Breakdown, Outlook, Report, Share } from "./api";
 import { Changed, type Draft, RuleDialog, Rules } from "./rules";
 
 const RANGES = { "1h": "Last hour", "6h": "Last 6 hours", "24h": "Last 24 hours", "7d": "Last 7 days", "30d": "Last 30 days" };
+const OVERLAP = "A line can match several patterns. Each row has all lines that its rule would match.";
 /** Most nodes whose disks are listed. The answer begins with those that fill first. */
 const NODES_MAX = 10;
 /** The share of lines that a new sample keeps. */
@@ -121,16 +122,15 @@ function fullIn({ state, days }: Outlook): string {
 
 function Figures({ report: { total, start, end, steps, disks } }: { report: Report }): VNode {
   const [from, to] = [start, end].map(Date.parse);
-  const before = `the ${length(to - from)} before`;
   const figures: Figure[] = [
     ["Logs", bytes(total.bytes), plural(total.lines, "line")],
-    ["Growth", growth(total, total), `${total.previous_bytes ? bytes(total.previous_bytes) : "no lines"} in ${before}`],
+    ["Growth", growth(total, total), `${total.previous_bytes ? bytes(total.previous_bytes) : "no lines"} in the range before`],
   ];
   if (disks) {
     const daily = disks.bytes_per_day === null ? "" : `; ${about(disks.bytes_per_day)} new per day`;
     const first = disks.nodes.length > 1 && disks.state !== "never" ? `${visible(disks.node)}: ` : "";
     figures.push(["On disks", about(disks.stored_bytes), `all tenants and copies${daily}`]);
-    figures.push(["Disks full", fullIn(disks), first + visible(disks.summary)]);
+    figures.push(["Disks full (estimate)", fullIn(disks), first + visible(disks.summary)]);
   }
   const [most, half] = [Math.max(1, ...steps), steps.length / 2];
   const bars = (first: number) =>
@@ -186,7 +186,7 @@ function Tables({ report, isDone, reduce }: { report: Report; isDone?: boolean; 
   return (
     <>
       <Table title="Pattern" total={total} rows={patterns} left_out={0} acts={row => [lines(row), rules(row)]}>
-        {!patterns.length && <p class="note">{isDone ? "No patterns." : "The nodes are looking for patterns …"}</p>}
+        <p class="note">{!isDone ? "The nodes are looking for patterns …" : patterns.length ? OVERLAP : "No patterns."}</p>
       </Table>
       <div class="three">
         <Table title="Service" total={total} {...report.services} acts={row => [lines(row), narrow(row)]} />

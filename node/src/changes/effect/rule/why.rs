@@ -121,7 +121,7 @@ fn with_words(definition: Definition, terms: String) -> Definition {
         (Some(words), _) => Definition { words: Some(format!("{terms} {words}")), filter: None, ..definition },
         (None, None) => Definition { words: Some(terms), ..definition },
         (None, Some(filter)) => {
-            let filter = Definition::filter_for(&terms).map(|after| format!("{filter} {after}"));
+            let filter = Definition::filter_for(&terms, &[]).map(|after| format!("{filter} {after}"));
             // An empty filter is invalid, so the rule is not proposed.
             Definition { filter: Some(filter.unwrap_or_default()), ..definition }
         }
