@@ -30,7 +30,7 @@ async function check(transport) {
     aggregate: [{ query: "status:>=500", by: ["route"] }, /\d+ "route"="\/checkout\/pay"/],
     fields: [{ query }, /"took" "duration"/],
     patterns: [{ query }, /no free connection/],
-    compare: [{ start: "now-27m", end: "now-19m" }, /"msg"="no free connection": [\d.]+% vs \d\.\d%/],
+    compare: [{ start: "now-27m", end: "now-19m" }, /vs baseline:\n[^]*"msg"="no free connection"/],
     alerts: [{}, /0 firing/],
   };
   const { tools } = await client.listTools();
