@@ -35,6 +35,7 @@ fn a_file_reaches_all_nodes_and_its_export_changes_nothing() {
     for file in [SHOP.as_bytes(), yaml.as_bytes(), json.replace("  ", "\t").as_bytes(), &utf16] {
         assert!(apply(&other, file).unwrap().starts_with("Shop: unchanged"));
     }
+    mesh.nodes[0].kill9();
     mesh.nodes[0].restart();
     assert_eq!(mesh.client(0).json(&format!("{LIST}/{id}")), saved);
     assert_eq!(one.json("/logmesh/v1/status")["policy_count"], 0, "dashboards do not keep a node from joining");

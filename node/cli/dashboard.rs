@@ -14,6 +14,7 @@ use ureq::http::StatusCode;
 
 use super::alerts::read_bytes;
 use super::client::{Answer, Client, Target};
+use super::history::local_time;
 use super::output::{counted, printable, stderr, stdout, table};
 use super::{Exit, Failure};
 
@@ -168,7 +169,7 @@ fn list(place: &Place, removed: bool, json: bool) -> Result<(), Failure> {
     print_all(&all, json, ["NAME", "PANELS", "READERS", "SAVED", "WHO", "ID"], |one| {
         let readers =
             if one.shared { "all".to_owned() } else { one.selector.clone().unwrap_or_else(|| "-".to_owned()) };
-        [one.name.clone(), one.panels.to_string(), readers, one.saved.clone(), author_of(one), one.id.clone()]
+        [one.name.clone(), one.panels.to_string(), readers, local_time(&one.saved), author_of(one), one.id.clone()]
     })
 }
 
@@ -240,7 +241,7 @@ fn history(one: &One, json: bool) -> Result<(), Failure> {
     let path = format!("{LIST_PATH}/{}/history", saved.id);
     let versions: Vec<Saved> = remote.parse(remote.client.get(&path, &[], &remote.headers)?)?;
     print_all(&versions, json, ["VERSION", "SAVED", "WHO", "PANELS", "CHANGE"], |one| {
-        [one.version.clone(), one.saved.clone(), author_of(one), one.panels.to_string(), one.change.clone()]
+        [one.version.clone(), local_time(&one.saved), author_of(one), one.panels.to_string(), one.change.clone()]
     })
 }
 

@@ -51,10 +51,10 @@ pub(super) fn no_history() -> Failure {
     Failure::NotDone("this node runs an older release, which has no history; name another one with --node".to_owned())
 }
 
-/// Returns the local time of a change.
-pub(super) fn time_of(change: &PastChange) -> String {
+/// Returns a time in RFC 3339 as local time, in whole seconds.
+pub(super) fn local_time(text: &str) -> String {
     let local = |time: jiff::Timestamp| time.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S%:z").to_string();
-    change.time.parse().map_or_else(|_| printable(&change.time), local)
+    text.parse().map_or_else(|_| printable(text), local)
 }
 
 fn show(changes: &[PastChange]) -> String {
@@ -66,7 +66,7 @@ fn show(changes: &[PastChange]) -> String {
             (false, Some(_)) => "undo",
             (false, None) => "-",
         };
-        let (time, difference) = (time_of(change), show_difference(&change.difference));
+        let (time, difference) = (local_time(&change.time), show_difference(&change.difference));
         let cells: [&str; 6] = [&time, &change.user, &change.address, &change.node, state, &difference];
         cells.map(printable).to_vec()
     }));

@@ -7,7 +7,7 @@ use logmesh::api::changes::UNDO_PATH;
 
 use super::client::Target;
 use super::consent::{self, ANSWER_TIMEOUT, Consent, Request, say};
-use super::history::{no_history, time_of};
+use super::history::{local_time, no_history};
 use super::output::{printable, stdout};
 use super::{Exit, Failure};
 
@@ -28,7 +28,7 @@ impl Undo {
         let effect = Request::Post(UNDO_PATH, &[]).preview(&client, &[])?.ok_or_else(no_history)?;
         let last = effect.undoes.as_ref().ok_or_else(no_history)?;
         let (subject, user, node) = (printable(&last.difference.subject), printable(&last.user), printable(&last.node));
-        say(&format!("{user} changed {subject} on node {node} at {}. Undoing it means:\n", time_of(last)));
+        say(&format!("{user} changed {subject} on node {node} at {}. Undoing it means:\n", local_time(&last.time)));
         consent::print(&effect);
         if self.consent.is_given(Some("Undo this change on all nodes?"))? {
             // With the id, a change that arrives during the question is not undone in its place.

@@ -16,19 +16,20 @@ fn panels_and_variables_are_translated_and_the_rest_is_listed() {
         { "name": "pod", "label": "pod", "query": "{app=~\"$app\"}", "default": ["a-1"] },
         { "name": "ns", "label": "namespace" },
         { "name": "search", "all": ".*" },
+        { "name": "level", "values": ["error", "warn", "info"], "multiple": true, "default": ["error", "warn"] },
         { "name": "step", "values": ["auto", "1m", "5m"], "default": ["auto"] },
     ]);
     let panels = json!([
         { "title": "Rate of $app in prod", "kind": "chart", "format": "bytes", "suffix": "/s", "x": 0, "y": 0, "w": 12, "h": 8,
           "query": "bytes_rate({app=~\"${app}\", env=\"prod\"} [${__interval}])", "legend": "{{app}}",
-          "more": [{ "query": "rate({pod=\"${pod}\"} [$step])" }] },
+          "more": [{ "query": "rate({pod=\"${pod}\"} [${step}])" }] },
         { "title": "Details", "kind": "heading", "x": 0, "y": 8, "w": 24, "h": 1 },
         { "title": "Sum", "kind": "number", "reduce": "sum", "x": 0, "y": 9, "w": 6, "h": 4,
-          "query": "sum(count_over_time({namespace=\"$ns\", level=~\"error|warn\"} [$__interval]))" },
+          "query": "sum(count_over_time({namespace=\"$ns\", level=~\"$level\"} [$__interval]))" },
         { "title": "Again", "kind": "top", "reduce": "max", "x": 6, "y": 9, "w": 6, "h": 4,
-          "query": "sum(count_over_time({namespace=\"$ns\", level=~\"error|warn\"} [$__interval]))" },
-        { "title": "Lines", "kind": "lines", "x": 0, "y": 13, "w": 24, "h": 9,
-          "query": "{job=\"a\"} |~ \"(?i)$search\" | json | line_format `{{ $x := .a }}{{ $x }}`" },
+          "query": "sum(count_over_time({namespace=\"$ns\", level=~\"$level\"} [$__interval]))" },
+        { "title": "Lines", "kind": "lines", "columns": ["user", "ip"], "x": 0, "y": 13, "w": 24, "h": 9,
+          "query": "{job=\"a\"} |~ \"(?i)$search\" | json | label_format a=`a-1` | line_format `{{ $x := .a }}{{ $x }}`" },
     ]);
     assert_eq!(
         dashboard,
@@ -41,7 +42,6 @@ fn panels_and_variables_are_translated_and_the_rest_is_listed() {
         "left out panel \"Broken\": there is no variable $__from",
         "left out, because they ask prometheus: \"CPU\"",
         "left out, because they have no query: \"Help\"",
-        "replaced variable level by \"error|warn\"",
         "replaced variable stage by \"| json\"",
         "left out variable unused",
     ] {
@@ -49,7 +49,7 @@ fn panels_and_variables_are_translated_and_the_rest_is_listed() {
     }
     assert!(with_file(&client, "dashboard import", classic().to_string()).unwrap_err().contains("use --replace"));
     let printed = with_file(&client, "dashboard import --dry-run --set pod=b-2", classic().to_string()).unwrap();
-    assert!(printed.contains("'rate({pod=\"b-2\"} [$step])'") && !printed.contains("name: pod"), "{printed}");
+    assert!(printed.contains("'rate({pod=\"b-2\"} [${step}])'") && !printed.contains("name: pod"), "{printed}");
 }
 
 #[test]
@@ -116,12 +116,13 @@ fn classic() -> Value {
           "targets": [{ "expr": "sum(count_over_time({namespace=\"$ns\", level=~\"$level\"} [$__interval]))" }] },
         { "type": "piechart", "title": "Again", "datasource": "-- Dashboard --", "gridPos": grid(6, 2, 6, 4),
           "options": calculates("max"), "targets": [{ "panelId": 7 }] },
-        { "type": "logs", "title": "Lines", "gridPos": grid(0, 6, 24, 9),
-          "targets": [{ "expr": "{job=\"a\"} |~ \"(?i)$search\" $stage | line_format `{{ $x := .a }}{{ $x }}`" }] },
+        { "type": "logs", "title": "Lines", "gridPos": grid(0, 6, 24, 9), "transformations": [{ "id": "organize",
+            "options": { "indexByName": { "Time": 0, "user": 1, "ip": 2, "port": 3 }, "excludeByName": { "port": true } } }],
+          "targets": [{ "expr": "{job=\"a\"} |~ \"(?i)$search\" $stage | label_format a=`$pod` | line_format `{{ $x := .a }}{{ $x }}`" }] },
     ]);
     let targets = json!([
         { "datasource": logs, "expr": "bytes_rate({app=~\"${app:regex}\", env=\"$env\"} [$__auto])", "legendFormat": "{{ app }}" },
-        { "datasource": logs, "expr": "rate({pod=\"[[pod]]\"} [$step])", "legendFormat": "__auto" },
+        { "datasource": logs, "expr": "rate({pod=${pod:doublequote}} [[[step]]])", "legendFormat": "__auto" },
         { "datasource": logs, "expr": "rate({hidden=\"a\"} [1m])", "hide": true },
         { "datasource": metrics, "expr": "up" },
     ]);

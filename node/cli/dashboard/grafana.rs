@@ -54,7 +54,7 @@ pub(super) fn translate(
         report.extend(variables.report(&parts));
         report
             .extend((parts.len() > 1).then(|| format!("  split into {} dashboards, because of its size", parts.len())));
-        report.push("  never imported: colours, thresholds, value mappings, overrides, minimum intervals, links and annotations".to_owned());
+        report.push(NEVER_IMPORTED.to_owned());
     }
     Ok((parts, report))
 }
@@ -170,5 +170,7 @@ fn list(value: &Value) -> std::slice::Iter<'_, Value> {
     value.as_array().map_or(&[][..], Vec::as_slice).iter()
 }
 
+const NEVER_IMPORTED: &str = "  never imported: colours, thresholds, value mappings, overrides, the arrangement of tables, \
+    minimum intervals, links and annotations";
 /// The characters of a name that are kept free for the number of a part.
 const PART_CHARACTERS: usize = 6;

@@ -198,7 +198,7 @@ const BY_MAX: usize = 4;
 /// The page's maximum of groups.
 const TOP_MAX: usize = 100;
 /// The page's maximum of columns beside the lines.
-const FIELD_COLUMNS_MAX: usize = 12;
+pub const FIELD_COLUMNS_MAX: usize = 12;
 const MEASURES: &[&str] = &["count", "distinct", "sum", "mean", "min", "p50", "p90", "p95", "p99", "max"];
 const UNITS: &[&str] = &["number", "duration", "bytes"];
 const FORMATS: &[&str] =

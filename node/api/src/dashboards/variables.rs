@@ -18,6 +18,7 @@ pub enum Piece<'a> {
 /// Divides a query, which need not be valid. Together, the pieces are the query.
 pub fn pieces(query: &str) -> Vec<Piece<'_>> {
     let (mut pieces, mut rest, mut operator) = (Vec::new(), query, "");
+    let mut is_template = false;
     while let Some(start) = rest.find(['"', '`', '#']) {
         let (code, tail) = rest.split_at(start);
         let is_comment = tail.starts_with('#');
@@ -26,7 +27,10 @@ pub fn pieces(query: &str) -> Vec<Piece<'_>> {
         if !code.trim().is_empty() && !code.trim().eq_ignore_ascii_case("or") {
             operator = code.trim_end();
         }
-        let piece = match operator.chars().last().filter(|_| !is_comment) {
+        if let Some(stage) = code.rfind(['|', '{']) {
+            is_template = code[stage + 1..].trim_start().to_ascii_lowercase().starts_with("label_format");
+        }
+        let piece = match operator.chars().last().filter(|_| !is_comment && !is_template) {
             Some('=') => Piece::Text,
             Some('~') => Piece::Regex,
             _ => Piece::Other,

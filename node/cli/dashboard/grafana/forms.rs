@@ -60,7 +60,7 @@ fn from_second_schema(board: &Value) -> Value {
         let mut fields = json!({ "type": if kind == "text" { "textbox" } else { &kind } });
         if query.is_object() {
             fields["query"] = query["spec"].get("__legacyStringValue").unwrap_or(&query["spec"]).clone();
-            fields["datasource"] = json!({ "type": type_of(query) });
+            fields["datasource"] = source_of(query);
         }
         merged(&variable["spec"], fields)
     };
@@ -81,7 +81,7 @@ fn from_layout(layout: &Value, elements: &Value) -> Value {
         let (look, data) = (&panel["vizConfig"], &panel["data"]["spec"]);
         let target = |it: &Value| {
             let query = &it["spec"]["query"];
-            merged(&query["spec"], json!({ "hide": it["spec"]["hidden"], "datasource": { "type": type_of(query) } }))
+            merged(&query["spec"], json!({ "hide": it["spec"]["hidden"], "datasource": source_of(query) }))
         };
         let transformation = |it: &Value| merged(&it["spec"], json!({ "id": type_of(it) }));
         let fields = json!({
@@ -94,6 +94,10 @@ fn from_layout(layout: &Value, elements: &Value) -> Value {
         merged(&look["spec"], fields)
     };
     groups.map(row).chain(list(&layout["items"]).map(|item| panel(&item["spec"]))).collect()
+}
+
+fn source_of(query: &Value) -> Value {
+    json!({ "type": type_of(query), "uid": query["datasource"]["name"] })
 }
 
 /// Returns the plugin of a query or a panel. The first draft of the schema has it in `kind`.

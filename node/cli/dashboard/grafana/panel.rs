@@ -1,6 +1,9 @@
 //! Translates one panel of Grafana.
 
-use logmesh::api::dashboards::{COLUMNS, Further, HEIGHT_MAX, Kind, MORE_MAX, Panel, TITLE_CHARACTERS_MAX};
+use logmesh::api::dashboards::variables::is_name;
+use logmesh::api::dashboards::{
+    COLUMNS, FIELD_COLUMNS_MAX, Further, HEIGHT_MAX, Kind, MORE_MAX, Panel, TITLE_CHARACTERS_MAX,
+};
 use logmesh_logql::RegexAllowance;
 use serde_json::Value;
 
@@ -24,7 +27,9 @@ pub(super) fn translate(
     let kind = kind_of(&text(&original["type"]), is_log, is_instant(first), &mut notes);
     let Further { query, legend, .. } = queries.remove(0);
     let mut panel = Panel { kind, query, legend, more: queries, ..frame_of(original, variables) };
-    if !is_log {
+    if is_log {
+        panel.columns = columns_of(original);
+    } else {
         (panel.format, panel.suffix) = unit_of(original, &mut notes);
     }
     if matches!(panel.kind, Kind::Number | Kind::Top | Kind::Table) {
@@ -90,6 +95,18 @@ fn queries_of<'t>(
     };
     notes.extend(mistakes.iter().map(|why| format!("without a query ({why})")));
     Ok((queries, first, is_log))
+}
+
+/// Returns the fields that a table of lines shows, if it puts them in an order.
+fn columns_of(original: &Value) -> Vec<String> {
+    let organized = list(&original["transformations"]).find(|it| it["id"] == "organize");
+    let Some(options) = organized.map(|it| &it["options"]) else { return Vec::new() };
+    let mut fields = Vec::from_iter(options["indexByName"].as_object().into_iter().flatten());
+    fields.retain(|(name, _)| {
+        is_name(name) && !OWN_COLUMNS.contains(&name.as_str()) && !flag(&options["excludeByName"][name])
+    });
+    fields.sort_by_key(|(_, index)| number(index));
+    fields.into_iter().map(|(name, _)| name.clone()).take(FIELD_COLUMNS_MAX).collect()
 }
 
 fn is_instant(target: &Value) -> bool {
@@ -167,14 +184,18 @@ fn unit_of(original: &Value, notes: &mut Vec<String>) -> (String, String) {
         currency if currency.starts_with("currency") => {
             return ("number".to_owned(), currency.replace("currency", " ").replace(':', ""));
         }
-        other => {
-            notes.push(format!("without the unit {other}"));
+        time if time.starts_with("dateTime") || time.starts_with("time:") => {
+            notes.push(format!("without the unit {time}"));
             ("number", "")
         }
+        // Grafana, too, prints a unit that it does not know.
+        other => return ("number".to_owned(), format!(" {other}")),
     };
     (format.to_owned(), suffix.to_owned())
 }
 
+/// The columns that Grafana gives all lines.
+const OWN_COLUMNS: [&str; 9] = ["Time", "Line", "ts", "line", "tsNs", "id", "labels", "labelTypes", "traceID"];
 /// The transformations that only arrange a table, or do what a panel does anyway.
 const COSMETIC: [&str; 8] = [
     "organize",

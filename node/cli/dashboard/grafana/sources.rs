@@ -20,10 +20,15 @@ pub(super) struct Targets {
 
 impl Sources {
     pub(super) fn of(board: &Value) -> Self {
-        let inputs = list(&board["__inputs"]).map(|input| (input, "pluginId"));
-        let variables = list(&board["templating"]["list"]).map(|variable| (variable, "query"));
-        let sources = inputs.chain(variables).filter(|(source, _)| source["type"] == "datasource");
-        Self(sources.map(|(source, field)| (text(&source["name"]), text(&source[field]))).collect())
+        let declared = list(&board["__inputs"]).chain(list(&board["templating"]["list"]));
+        let read = |source: &Value| (text(&source["name"]), text(source.get("pluginId").unwrap_or(&source["query"])));
+        Self(
+            declared
+                .filter(|it| it["type"] == "datasource")
+                .map(read)
+                .filter(|(_, plugin)| !plugin.is_empty())
+                .collect(),
+        )
     }
 
     /// Returns the plugin of a data source, or `None` if the dashboard does not tell.
@@ -34,8 +39,8 @@ impl Sources {
         match &*name {
             "-- Mixed --" => None,
             "-- Dashboard --" => Some(OTHER_PANEL.to_owned()),
-            _ if !plugin.is_empty() && !plugin.contains('$') => Some(plugin),
-            _ => declared.filter(|plugin| !plugin.is_empty()).cloned().or(hinted.map(str::to_owned)),
+            _ if declared.is_none() && !plugin.is_empty() && !plugin.contains('$') => Some(plugin),
+            _ => declared.cloned().or(hinted.map(str::to_owned)),
         }
     }
 

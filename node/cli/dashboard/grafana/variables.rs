@@ -119,7 +119,7 @@ impl Variables {
         if has_regexes && variable.values.is_empty() {
             entry.notes.push("its text is matched as it is, not as a regular expression".to_owned());
         }
-        let is_text = !has_regexes || take_wildcards(&mut variable);
+        let is_text = !has_regexes || without_regexes(&mut variable);
         let kept = self.kept();
         let fits = kept.len() < VARIABLES_MAX && variable.check(&kept, &mut RegexAllowance::default()).is_ok();
         Entry { kept: (is_text && fits).then_some(variable), ..entry }
@@ -228,7 +228,8 @@ impl Variables {
         for Entry { name, present, was_replaced, notes, .. } in self.all.iter().filter(|entry| !entry.is_constant) {
             let is_kept = parts.iter().flat_map(|part| &part.variables).any(|variable| variable.name == *name);
             if *was_replaced {
-                let why = "because values stay text in a query";
+                let why =
+                    if is_kept { "in templates and outside strings" } else { "because values stay text in a query" };
                 lines.push(format!(
                     "  replaced variable {name} by {present:?}, {why}; choose another with --set {name}=TEXT"
                 ));
@@ -252,7 +253,11 @@ fn with_one_syntax(text: &str) -> String {
     let name = |found: &Captures<'_>| {
         format!("${{{}}}", found.iter().skip(1).flatten().map(|it| it.as_str()).collect::<String>())
     };
-    OTHER_SYNTAX.replace_all(text, name).into_owned()
+    let with_quotes = |piece| match piece {
+        Piece::Code(code) => QUOTING_FORMAT.replace_all(code, r#""$${$1}""#),
+        Piece::Text(text) | Piece::Regex(text) | Piece::Other(text) => text.into(),
+    };
+    OTHER_SYNTAX.replace_all(&String::from_iter(pieces(text).into_iter().map(with_quotes)), name).into_owned()
 }
 
 fn names_in(text: &str) -> Vec<String> {
@@ -316,14 +321,23 @@ fn present_of(variable: &Variable, is_all: bool) -> String {
     }
 }
 
-/// Turns a value that matches everything into the choice of all. Returns whether the other values are plain text.
-fn take_wildcards(variable: &mut Variable) -> bool {
+/// Turns a value that matches everything into the choice of all, and `a|b` into the choice of two. Returns whether the
+/// values are then plain text.
+fn without_regexes(variable: &mut Variable) -> bool {
     let is_wildcard = |value: &String| [".*", ".+", ".", ""].contains(&&**value);
     if let Some(wildcard) = variable.values.iter().chain(&variable.default).find(|value| is_wildcard(value)) {
         variable.all = if wildcard == ".+" { ".+" } else { ".*" }.to_owned();
     }
     variable.values.retain(|value| !is_wildcard(value));
     variable.default.retain(|value| !is_wildcard(value));
+    if variable.values.iter().any(|value| value.contains('|')) {
+        variable.multiple = true;
+        for values in [&mut variable.values, &mut variable.default] {
+            let mut seen = BTreeSet::new();
+            *values =
+                values.iter().flat_map(|it| it.split('|')).filter(|it| seen.insert(*it)).map(str::to_owned).collect();
+        }
+    }
     let is_regex =
         |value: &String| value.contains(['|', '*', '+', '?', '(', '[', '\\', '^', '$']) || value.contains("..");
     !variable.values.iter().chain(&variable.default).any(is_regex)
@@ -332,6 +346,8 @@ fn take_wildcards(variable: &mut Variable) -> bool {
 static OTHER_SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\[\[([A-Za-z_]\w*)(?::\w+)?\]\]|\$\{([A-Za-z_]\w*):[^}]*\}").expect("the expression is valid")
 });
+static QUOTING_FORMAT: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"\$\{(\w+):(?:doublequote|json)\}").expect("the expression is valid"));
 static LABEL_VALUES: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?s)^\s*label_values\(\s*(?:(.*),)?\s*([^,\s]+)\s*\)\s*$").expect("the expression is valid")
 });
