@@ -55,6 +55,8 @@ pub struct Host {
     /// Whether other nodes know that the host is running. Becomes false when the host stops cleanly, leaves, loses its
     /// disk or is forgotten. Becomes true again when an established member that has not stopped has heard from it.
     pub is_established: bool,
+    /// Simulation time at which the host last became established again.
+    pub(crate) established_at: u64,
     /// Simulation time of the last start before which the host was established.
     pub(crate) established_until: u64,
     /// Incarnation (version number) of the host's member row at its last start. A node that has this row or a newer one
@@ -201,6 +203,7 @@ impl Host {
             exempt_until: 0,
             versions: Versions::PRESENT,
             is_established: false,
+            established_at: 0,
             established_until: 0,
             start_incarnation: 0,
             start_times: BTreeMap::new(),

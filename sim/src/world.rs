@@ -556,6 +556,7 @@ impl World {
         self.has_unestablished = unestablished.iter().any(|(_, is_known)| !is_known);
         for (id, _) in unestablished.into_iter().filter(|(_, is_known)| *is_known) {
             self.hosts[&id].is_established = true;
+            self.hosts[&id].established_at = self.nanos;
             self.oracle.on_heard(self.nanos, id);
         }
     }

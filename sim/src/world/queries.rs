@@ -373,7 +373,7 @@ impl World {
         };
         let remembered = pending.query.table().rows().filter(|row| !is_excused(row));
         let remembered: BTreeMap<NodeId, u64> =
-            remembered.map(|row| (row.node, self.known_until(row).min(pending.began))).collect();
+            remembered.map(|row| (row.node, self.known_until(row, pending.began).min(pending.began))).collect();
         // Batches that expired since the survey need not be in the answer.
         self.expire();
         let before = self.oracle.broken.len();
@@ -410,7 +410,7 @@ impl World {
     }
 
     /// Returns the time up to which an answer with this row can know of the copies of its host.
-    fn known_until(&self, row: &MemberRow) -> u64 {
+    fn known_until(&self, row: &MemberRow, began: u64) -> u64 {
         let Some(host) = self.hosts.get(&row.node).filter(|_| row.mark.is_some()) else { return u64::MAX };
         let known_start = host.start_times.range(..=row.incarnation).next_back().map_or(0, |(_, started)| *started);
         // Excuse: "Answers can lack lost records that only this copy has."
@@ -420,8 +420,8 @@ impl World {
             Some((_, started)) if *started < self.disk_replaced_at => known_disk.min(*started),
             // Excuse: "Their answers lack the records and copies that it has accepted since."
             Some(_) if !host.is_established => known_disk.min(host.established_until),
-            Some(_) => u64::MAX,
-            None => known_disk,
+            Some(_) if host.established_at <= began => u64::MAX,
+            Some(_) | None => known_disk,
         }
     }
 
