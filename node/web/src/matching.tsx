@@ -21,8 +21,15 @@ const DELAY = 400;
 /** A dashboard asks for each of its panels, and a check can take seconds. */
 const inTurn = inTurns(1);
 
-/** With `isWhole`, a line must have passed all filters of the query. */
-export function Unmatched({ query, isWhole }: { query: string; isWhole?: boolean }): VNode | null {
+interface UnmatchedProps {
+  query: string;
+  /** Whether a line must have passed all filters of the query. */
+  isWhole?: boolean;
+  /** Whether to say nothing if the node cannot tell. */
+  isCertain?: boolean;
+}
+
+export function Unmatched({ query, isWhole, isCertain }: UnmatchedProps): VNode | null {
   const [known, setKnown] = useState<Matching | null>(null);
   useEffect(() => {
     const running = new AbortController();
@@ -40,7 +47,7 @@ export function Unmatched({ query, isWhole }: { query: string; isWhole?: boolean
     setTimeout(() => signal.aborted || look(), DELAY);
     return () => running.abort();
   }, [query, isWhole]);
-  if (!known?.message) return null;
+  if (!known?.message || (isCertain && known.state === "unknown")) return null;
   return (
     <p class="unmatched-note" role="status">
       {sentence(known.message)}

@@ -44,6 +44,8 @@ interface Drawn extends Curve {
 
 /** Series that have a colour of their own. As many again have the same colours with dashes, and the rest are grey. */
 const COLOURS = 10;
+/** Fewest pixels between two marks of the values. A low panel leaves some out. */
+const MARK_HEIGHT = 18;
 const [LEFT, RIGHT, TOP, BOTTOM] = [64, 16, 8, 22];
 
 export function Chart(props: ChartProps): VNode {
@@ -146,12 +148,13 @@ function frameOf(drawn: Drawn[], { points, range, scale, isAdditive }: ChartProp
   const high = (isStacked ? sums : values).reduce((a, b) => Math.max(a, b), 0);
   const marks = marksOf(low, high, scale, values.every(Number.isInteger));
   const [least, most] = [marks[0].n, marks.at(-1)!.n];
+  const every = Math.max(1, Math.ceil((MARK_HEIGHT * (marks.length - 1)) / Math.max(1, height - TOP - BOTTOM)));
   return {
     x: time => +(LEFT + ((time - range[0]) / (range[1] - range[0])) * (width - LEFT - RIGHT)).toFixed(1),
     y: n => +(TOP + ((most - n) / (most - least)) * (height - TOP - BOTTOM)).toFixed(1),
     tops,
     isStacked,
-    marks,
+    marks: marks.filter((_, at) => at % every === 0),
   };
 }
 

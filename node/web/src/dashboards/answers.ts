@@ -10,7 +10,7 @@ import { askInForm, bounds, type Completeness, type Stream } from "../node";
 import { askPatterns, type Ranked, rankPatterns } from "../patterns";
 import { COUNT, needsNumbers, type Question, readQuestion, writeQuestion } from "../question";
 import type { Column } from "../ranking";
-import { knowSaved, withHidden } from "../saved";
+import { knowSaved, saved, withHidden } from "../saved";
 import { type Place, placeOf } from "../search";
 import type { Range } from "../time";
 import { isTooLarge } from "../typed";
@@ -107,9 +107,9 @@ interface Translated {
   isCrowded?: boolean;
 }
 
-/** A refresh uses the translations of earlier ones. They change when someone saves a field. */
+/** A refresh uses the translations of earlier ones, because a translation can take a search of its own. */
 const translations = new Map<string, Translated>();
-const TRANSLATIONS = { most: 300, milliseconds: 60e3 };
+const TRANSLATIONS = { most: 300, milliseconds: 10 * 60e3 };
 /** Every line has these, without a parser. */
 const ALWAYS_THERE = ["", "service_name", "detected_level"];
 
@@ -117,7 +117,7 @@ const ALWAYS_THERE = ["", "service_name", "detected_level"];
 async function translate(search: Place, { frame, signal }: Asking): Promise<Translated> {
   const { query, words, question, span } = search;
   const fields = [...question.by, question.of].filter(name => !ALWAYS_THERE.includes(name));
-  const key = JSON.stringify([query, words, question.by, question.of, span]);
+  const key = JSON.stringify([query, words, question.by, question.of, span, saved.peek().map(({ id }) => id)]);
   const known = translations.get(key);
   if (known && Date.now() - known.made < TRANSLATIONS.milliseconds) return known;
   const read = words || fields.length ? await translateLasting(search, frame.range, signal, fields) : search;

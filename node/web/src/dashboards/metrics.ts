@@ -88,6 +88,7 @@ export async function askMetrics(asking: Asking): Promise<Answer> {
   const isPart = !reduce && window > 0 && window !== frame.range[1] - frame.range[0];
   const notes = [
     isAdditive && `per ${length(step)}`,
+    !isChart && reduce && `${reduce} of the steps`,
     isPart && `last ${length(window)}`,
     series.length < all.length && `${series.length} of ${all.length} series`,
   ];
@@ -152,9 +153,9 @@ function named(results: Result[], reduce: string): Series[] {
   return results.flatMap(({ query, legend, curves }, at) =>
     curves.map(({ labels: own, values }) => {
       const series = { own, values, query, labels: own, row: [reduced({ labels: own, values }, reduce)] };
-      if (results.length === 1 && !legend) return series;
       const labels = new Map(Object.entries(own));
       const written = legend?.replace(/\{\{\s*(\w+)\s*\}\}/g, (_, name) => labels.get(name) ?? "").trim();
+      if (results.length === 1 && !written && (!legend || curves.length === 1)) return series;
       const name = written || (labels.size ? nameOf(own, [...labels.keys()]) : `Query ${at + 1}`);
       const n = (counts.get(name) ?? 0) + 1;
       counts.set(name, n);

@@ -68,7 +68,7 @@ function Answered({ content, frame, shared, isPreview, grip, menu }: PanelProps)
         <State outcome={isWaiting ? undefined : outcome} isWaiting={isWaiting} frame={frame} />
         {menu}
       </header>
-      {answer && <Unmatched query={answer.query} />}
+      {answer && <Unmatched query={answer.query} isCertain />}
       <div class={`body${isWaiting ? " old" : ""}`} aria-busy={isOld} inert={isPreview}>
         {drawing}
         {error && !isWaiting && (
