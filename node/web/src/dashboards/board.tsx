@@ -5,7 +5,7 @@ import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { Select } from "../alerts/parts";
 import { NoNode, useDelay } from "../answer";
-import { clock, plural, visible } from "../format";
+import { moment, plural, visible } from "../format";
 import { Icon } from "../icon";
 import { members, silentSince } from "../members";
 import type { Shared } from "../plot";
@@ -144,7 +144,7 @@ function Completeness({ frame }: { frame: Frame }): VNode | null {
       {!isLoading && !failed && !lacking && (
         <>
           <b>Complete.</b> All panels include everything that any {isRecent ? "member" : "node"} acknowledged before{" "}
-          {clock(frame.asked)}.{isRecent && " The last seconds of forwarders may be on the way."}
+          {moment(frame.asked)}.{isRecent && " The last seconds of forwarders may be on the way."}
         </>
       )}
     </Bar>

@@ -3,7 +3,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useMemo } from "preact/hooks";
 import { useDelay } from "../answer";
-import { clock, visible } from "../format";
+import { moment, visible } from "../format";
 import { Unmatched } from "../matching";
 import type { Shared } from "../plot";
 import type { Place } from "../search";
@@ -102,7 +102,7 @@ function State({ outcome, isWaiting, frame }: { outcome?: Outcome; isWaiting: bo
       Incomplete
     </span>
   ) : (
-    <span class="state whole" title={`Complete as of ${clock(frame.asked)}`}>
+    <span class="state whole" title={`Complete as of ${moment(frame.asked)}`}>
       <span>Complete</span>
     </span>
   );
