@@ -417,6 +417,7 @@ const STARTS_HTTP: &str = "shell/server.rs";
 const SPAWNS_TASKS: &[&str] = &[
     "runtime/src/jobs.rs",
     "alerts/src/notifier/sending.rs",
+    "query/src/matching.rs",
     "query/src/tail.rs",
     "query/src/tail/feed.rs",
     "query/src/workers.rs",
