@@ -19,17 +19,20 @@ const QUIET = 200;
 /** Names the receivers of the only rule of a group, which is none while the rule is incomplete. */
 export function Recipients({ group }: { group: string | null }): VNode {
   const receivers = usePolled(readReceivers, PAUSE, null).data;
+  const key = JSON.stringify([group, receivers?.map(({ name }) => name)]);
   const read = async (signal: AbortSignal) => {
     await new Promise(resolve => setTimeout(resolve, QUIET));
-    return group ? { group, ...(await readReached(group, signal)) } : null;
+    return group ? { key, ...(await readReached(group, signal)) } : null;
   };
-  const { data: reached, error } = usePolled(read, PAUSE, group);
-  const isCurrent = reached?.group === group;
+  const { data: reached, error } = usePolled(read, PAUSE, key);
+  const waiting = group && !error && <span class="dim">Looking for receivers…</span>;
   return (
     <>
-      <p class="recipients" role="status" hidden={!receivers?.some(takesAlerts)}>
-        {reached && isCurrent ? <Names {...reached} /> : group && !error && <span class="dim">Looking for receivers…</span>}
-      </p>
+      {receivers?.some(takesAlerts) && (
+        <p class="recipients" role="status">
+          {reached?.key === key ? <Names {...reached} /> : waiting}
+        </p>
+      )}
       {receivers && <Delivery receivers={receivers} />}
     </>
   );
