@@ -13,8 +13,8 @@ const probes = (count, from, to) =>
     const time = from + ((to - from) * at) / count;
     const [, day, month, year, clock] = new Date(time).toUTCString().split(" ");
     const request = `"GET /healthz HTTP/1.1" ${at % 100 ? 200 : 503} ${at}`;
-    const line = `10.244.0.${1 + (at % 9)} - - [${day}/${month}/${year}:${clock} +0000] ${request} "-" "kube-probe/1.31"`;
-    return { time, labels, line };
+    const head = `10.244.0.${1 + (at % 9)} - - [${day}/${month}/${year}:${clock} +0000]`;
+    return { time, labels, line: `${head} ${request} "-" "kube-probe/1.31"` };
   });
 
 await run(async open => {

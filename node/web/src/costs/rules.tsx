@@ -70,7 +70,7 @@ export function RuleDialog({ draft, onClose }: { draft: Draft; onClose: () => vo
             <input id="rule-name" value={name} onInput={event => setName(event.currentTarget.value)} />
           </div>
           <div class="preview" role="status" aria-busy={may("admin") && !effect}>
-            {may("admin") ? <Preview effect={effect} /> : "Only a token with the right “admin” can try or add a rule."}
+            {may("admin") ? <Preview effect={effect} /> : "Trying or adding a rule needs the right “admin”."}
           </div>
           <Command text={command}>{""}</Command>
           <Problem text={failure} />

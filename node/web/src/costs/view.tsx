@@ -14,7 +14,7 @@ import { sentence } from "../translation";
 import type { Amount, Breakdown, Outlook, Report, Share } from "./api";
 import { Changed, type Draft, RuleDialog, Rules } from "./rules";
 
-const RANGES = { "1h": "Last hour", "6h": "Last 6 hours", "24h": "Last 24 hours", "7d": "Last 7 days", "30d": "Last 30 days" };
+const RANGES = { "1h": "hour", "6h": "6 hours", "24h": "24 hours", "7d": "7 days", "30d": "30 days" };
 const OVERLAP = "A line can match several patterns. Each row has all lines that its rule would match.";
 /** Most nodes whose disks are listed. The answer begins with those that fill first. */
 const NODES_MAX = 10;
@@ -52,6 +52,7 @@ export function Costs(): VNode {
   const asked = useCosts(since, query);
   const [draft, setDraft] = useState<Draft | null>(null);
   const report = asked.reply?.data;
+  const ranges = since in RANGES ? RANGES : { ...RANGES, [since]: since };
   return (
     <main class="mesh costs" aria-busy={!asked.isDone}>
       <header>
@@ -68,7 +69,7 @@ export function Costs(): VNode {
         <Select
           name="Time range"
           value={since}
-          options={Object.entries({ [since]: `Last ${since}`, ...RANGES }).sort(([a], [b]) => order(a) - order(b))}
+          options={Object.entries(ranges).map(([value, text]) => [value, `Last ${text}`] as const)}
           choose={since => show({ since })}
         />
       </header>
@@ -82,8 +83,6 @@ export function Costs(): VNode {
     </main>
   );
 }
-
-const order = (since: string): number => Object.keys(RANGES).indexOf(since);
 
 function State({ reply, error }: Asked): VNode {
   const { complete, missing = [], warnings = [], data } = reply ?? {};
@@ -117,14 +116,15 @@ const about = (size: number | null): string => (size === null ? "–" : `≈ ${b
 
 function fullIn({ state, days }: Outlook): string {
   if (days === null) return state === "full" ? "Now" : state === "never" ? "Never" : "Unknown";
-  return days > 3650 ? "> 10 years" : `in ≈ ${days < 2 ? plural(Math.round(24 * days), "hour") : plural(Math.round(days), "day")}`;
+  const time = days < 2 ? plural(Math.round(24 * days), "hour") : plural(Math.round(days), "day");
+  return days > 3650 ? "in ≈ 10 years or more" : `in ≈ ${time}`;
 }
 
 function Figures({ report: { total, start, end, steps, disks } }: { report: Report }): VNode {
   const [from, to] = [start, end].map(Date.parse);
   const figures: Figure[] = [
     ["Logs", bytes(total.bytes), plural(total.lines, "line")],
-    ["Growth", growth(total, total), `${total.previous_bytes ? bytes(total.previous_bytes) : "no lines"} in the range before`],
+    ["Growth", growth(total, total), `${bytes(total.previous_bytes)} in the range before`],
   ];
   if (disks) {
     const daily = disks.bytes_per_day === null ? "" : `; ${about(disks.bytes_per_day)} new per day`;
@@ -186,7 +186,9 @@ function Tables({ report, isDone, reduce }: { report: Report; isDone?: boolean; 
   return (
     <>
       <Table title="Pattern" total={total} rows={patterns} left_out={0} acts={row => [lines(row), rules(row)]}>
-        <p class="note">{!isDone ? "The nodes are looking for patterns …" : patterns.length ? OVERLAP : "No patterns."}</p>
+        <p class="note">
+          {!isDone ? "The nodes are looking for patterns …" : patterns.length ? OVERLAP : "No patterns."}
+        </p>
       </Table>
       <div class="three">
         <Table title="Service" total={total} {...report.services} acts={row => [lines(row), narrow(row)]} />
