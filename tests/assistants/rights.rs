@@ -47,6 +47,7 @@ fn calls_are_checked_limited_and_audited_like_queries() {
     ] {
         assert_eq!(client.post(PATH, &[JSON, ACCEPT, SHOP, ("sec-fetch-site", site)], list).unwrap().status, status);
     }
+    assert_eq!(admin.post(PATH, &[JSON], list).unwrap().header("content-type"), Some("text/plain; charset=utf-8"));
     let reader = with("--right read --tenant shop --name robot");
     call(&reader, "search", &json!({ "query": "needle" }));
     let (url, token) = (admin.url(""), format!("{}/admin.token", node.plan.data.display()));

@@ -1,4 +1,4 @@
-"""Sends the examples of the OpenAPI description to a node, and checks that the answers have exactly the described fields.
+"""Sends the examples of the OpenAPI description, and checks that the answers have exactly the described fields.
 
 It sends some changes, so that the lists are not empty, and then every GET request.
 """
@@ -71,7 +71,7 @@ def check(path, method, operation, chosen, body=None):
 
 API = json.load(send("get", "/logmesh/v1/openapi.json"))
 close(API)
-ALL = {it["operationId"]: (path, method, it) for path, methods in API["paths"].items() for method, it in methods.items()}
+ALL = {it["operationId"]: (path, method, it) for path, item in API["paths"].items() for method, it in item.items()}
 made = {name: check(*ALL[name], {}, body) for name, body in CHANGES.items()}
 found = json.load(send("get", "/loki/api/v1/query_range", {"query": '{service_name="shop"}', "limit": 20}))
 time = found["data"]["result"][0]["values"][-1][0]

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::header::{AUTHORIZATION, HOST};
+use axum::http::HeaderValue;
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::response::Response;
@@ -36,7 +37,12 @@ pub(super) async fn serve(
     let (tenant, outer) = (Some(tenants).filter(|tenants| tenants != "default"), Arc::new(parts.clone()));
     let read = Arc::new(move |target| read(router.clone(), outer.clone(), target).boxed());
     let service = Node { read, url: page_url(&app, &parts), tenant }.into_http();
-    Ok(service.handle(Request::from_parts(parts, Body::from(message))).await.map(Body::new))
+    let mut response = service.handle(Request::from_parts(parts, Body::from(message))).await.map(Body::new);
+    // The library gives its refusals in words no type.
+    if response.status().is_client_error() {
+        response.headers_mut().entry(CONTENT_TYPE).or_insert(HeaderValue::from_static("text/plain; charset=utf-8"));
+    }
+    Ok(response)
 }
 
 /// Sends a GET request to the router, as the sender of `outer`.
@@ -72,5 +78,5 @@ fn page_url(app: &App, request: &Parts) -> String {
 
 /// Maximum size of a message from a client.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
-/// Maximum size of a response that a tool reads. It holds the default number of lines of the largest size.
+/// Maximum size of a response that a tool reads.
 const READ_BYTES_MAX: usize = 16 << 20;
