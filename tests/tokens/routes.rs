@@ -296,6 +296,7 @@ const WITHOUT_LINES: &[&str] = &[
     "/delivery",
     "/silences",
     "/baselines",
+    "/v1/fields",
     "/views",
     "/dashboards",
     "/dashboards/{id}",
