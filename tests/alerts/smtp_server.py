@@ -21,7 +21,7 @@ class Mailboxes:
     def __init__(self):
         self.has_seen_grey = False
 
-    async def handle_RCPT(self, _server, _session, envelope, address, _options):  # noqa: N802
+    async def handle_RCPT(self, _server, _session, envelope, address, _options):
         if address.startswith("gone@"):
             return "550 no such mailbox"
         if address.startswith("grey@") and not self.has_seen_grey:
@@ -30,7 +30,7 @@ class Mailboxes:
         envelope.rcpt_tos.append(address)
         return "250 OK"
 
-    async def handle_DATA(self, server, session, envelope):  # noqa: N802
+    async def handle_DATA(self, server, session, envelope):
         message = email.message_from_bytes(envelope.content, policy=email.policy.default)
         mail = {
             "to": envelope.rcpt_tos,
