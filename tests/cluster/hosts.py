@@ -65,7 +65,12 @@ def members(release: Release) -> list[str]:
 
 
 def expect_hosts(world: World) -> None:
-    """Checks that the mesh knows each host once, under its name."""
+    """Waits until the mesh knows each host once, under its name. A deleted one is forgotten only when it is silent."""
     release = world.release
-    found = release.hosts("forwarder") if release.shape == "forwarders" else members(release)
-    expect(found == world.cluster.hosts, f"the mesh has the hosts {found}")
+
+    def check() -> bool:
+        found = release.hosts("forwarder") if release.shape == "forwarders" else members(release)
+        expect(found == world.cluster.hosts, f"it has {found}")
+        return True
+
+    until("the mesh has the hosts of the cluster", check)
