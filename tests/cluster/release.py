@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 
 import kube
 from kube import Object
-from programs import CHART, MANIFESTS, Failure, run, until
+from programs import CHART, MANIFESTS, Failure, expect, run, until
 
 PORT = 3100
 REQUEST_SECONDS = 30
@@ -64,6 +64,8 @@ class Release:
     def entries(self, query: str, *flags: str) -> list[Object]:
         """Returns a complete answer."""
         lines = self.logmesh("query", query, "--strict", "--since=1d", f"--limit={LINES_MAX}", "--output=jsonl", *flags)
+        # `kubectl exec` can lose the end of a long output, and still succeed (kubernetes#124571).
+        expect(not lines or lines.rstrip().endswith("}"), "the output is cut off")
         return [json.loads(line) for line in lines.splitlines()]
 
     def hosts(self, role: str) -> list[str]:
