@@ -120,7 +120,7 @@ impl Search<'_> {
 
     /// Checks a URL of a node, or an absolute path that is not one of a file. A prefix of a route counts as existing.
     fn route(&mut self, word: &str) {
-        let Some(groups) = ROUTE.captures(word) else { return };
+        let Some(groups) = ROUTE.captures(word.trim_end_matches('.')) else { return };
         let wanted: Vec<&str> = groups[1].split('/').filter(|segment| !segment.is_empty()).collect();
         let serves = |route: &String| {
             let mut segments = route.split('/').skip(1);
@@ -186,6 +186,11 @@ const FOREIGN: &[&str] = &[
     "--ignored",
     "--release",
     "--workspace",
+    // Paths in the logs of an example.
+    "/orders/123",
+    "/orders/124",
+    // The metadata of sampled lines.
+    "logmesh_sample_rate",
     // Routes of Loki that the manual lists as missing.
     "/loki/api/v1/rules",
     "/ring",
