@@ -153,7 +153,10 @@ pub(super) fn parse_entry(entry: &str) -> Result<Grant, String> {
     let first = splits.next().ok_or(ENTRY_FORM)?;
     let (grant, selector) = if first.0.is_ok() { first } else { splits.find(|(it, _)| it.is_ok()).unwrap_or(first) };
     let grant = grant?;
-    Ok(Grant { selector: Some(read_selector(selector, &grant.rights)?), ..grant })
+    match read_selector(selector, &grant.rights)? {
+        selector if selector == "{}" => Err("selector: it is empty; to grant all streams, leave it out".to_owned()),
+        selector => Ok(Grant { selector: Some(selector), ..grant }),
+    }
 }
 
 /// Checks the selector of a grant with these rights, and returns its printed form.
