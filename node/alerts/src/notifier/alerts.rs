@@ -218,7 +218,7 @@ impl Waiting {
     }
 }
 
-/// Returns the number by which [`Told`] knows an alert. It changes if the alert fires anew.
+/// Returns the number by which [`Told`] knows an alert. It changes each time the alert starts to fire.
 pub(super) fn fingerprint(alert: &Alert) -> u32 {
     short_hash(&(&alert.labels, alert.fired_at))
 }

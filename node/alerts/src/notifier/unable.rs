@@ -12,7 +12,7 @@ use crate::message::outgoing;
 use crate::receivers::{is_new_kind, unable_nodes};
 
 impl Notifier {
-    /// Raises or ends the alert about such members. Of the other live nodes, only the first raises it. `own` is this node.
+    /// Raises or ends the alert about such members. Only the first live node that can send raises it. `own` is this node.
     pub fn warn_of_unable_nodes(&self, seen: &Seen, own: NodeId) {
         let (unable, at) = (unable_nodes(seen), Clock::timestamp());
         let is_first = seen.view.peers.range(..own).all(|(node, peer)| !peer.live || unable.contains(node));
