@@ -13,10 +13,20 @@ use tokio::time::timeout;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
+/// Returns a stream that the node has accepted. libp2p drops a stream that arrives before the node has taken the previous one.
+async fn open(control: &mut libp2p_stream::Control, peer: libp2p::PeerId, protocol: &'static str) -> libp2p::Stream {
+    loop {
+        let mut stream = control.open_stream(peer, StreamProtocol::new(protocol)).await.unwrap();
+        if stream.read_exact(&mut [0]).await.is_ok() {
+            return stream;
+        }
+    }
+}
+
 /// Writes `words` to a new stream of `protocol` and waits until the other side closes it.
 async fn say(control: &mut libp2p_stream::Control, peer: libp2p::PeerId, protocol: &'static str, words: &[u8]) {
     let said = async {
-        let mut stream = control.open_stream(peer, StreamProtocol::new(protocol)).await.unwrap();
+        let mut stream = open(control, peer, protocol).await;
         let _ = stream.write_all(words).await;
         let _ = stream.flush().await;
         if words.is_empty() {
@@ -61,7 +71,7 @@ async fn malformed_data_closes_the_stream_and_is_counted() {
     say(&mut control, peer, "/logmesh/frames/1", b"").await;
     say(&mut control, peer, "/logmesh/requests/1", b"").await;
     assert_eq!(net.counters().peers[&broken].malformed, 6);
-    let mut stream = control.open_stream(peer, StreamProtocol::new("/logmesh/frames/1")).await.unwrap();
+    let mut stream = timeout(DEADLINE, open(&mut control, peer, "/logmesh/frames/1")).await.unwrap();
     stream.write_all(&[10, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, b'o', b'k']).await.unwrap();
     let heard = timeout(DEADLINE, incoming.frames.recv()).await.expect("a valid frame still arrives");
     assert_eq!(heard, Some((broken, Frame { head: b"ok"[..].into(), bodies: Vec::new() })));
