@@ -81,10 +81,18 @@ fn the_check_names_the_selector_or_field_that_has_matched_nothing() {
     let client = mesh.client(0);
     send(&client, json!({ "app": "billing" }), 3 * 24, json!(["level=info msg=paid took=2ms"]));
     send(&client, json!({ "app": "web" }), 0, json!([ACCESS]));
-    let check = |client: &Client, query: &str, whole: &str| {
+    send(&client, json!({ "app": "api" }), 0, json!(["service=cart class=2xx"]));
+    let check_once = |client: &Client, query: &str, whole: &str| {
         let answer = client.get_with("/logmesh/v1/matching", &[("query", query), ("whole", whole)]).unwrap().json();
         format!("{}: {}", answer["state"].as_str().unwrap(), answer["message"].as_str().unwrap())
     };
+    // A busy machine can exceed the time for a check.
+    let check = |client: &Client, query: &str, whole: &str| {
+        eventually(LONG_TIMEOUT, query, || {
+            Some(check_once(client, query, whole)).filter(|it| !it.starts_with("unknown"))
+        })
+    };
+    let old = |filter: &str| format!(r#"{{service_name=~".+"}} | fields | {filter}"#);
     let sum = |stages: &str| format!(r#"sum(sum_over_time({{app="billing"}} | logfmt | {stages} [5m])) > 1"#);
     let cases = [
         (lasting(&client, "service:billing level:error declined took:>1s -user:ann"), ""),
@@ -95,6 +103,17 @@ fn the_check_names_the_selector_or_field_that_has_matched_nothing() {
         (lasting(&client, "service:biling level:error"), r#"matches service_name=~"(?i)biling""#),
         (lasting(&client, "status:5xx service:billing"), "in the selected streams has the field status"),
         (lasting(&client, "mgs:paid"), "in the selected streams has the field mgs"),
+        (lasting(&client, "took:>500"), "in the selected streams has a plain number in the field took"),
+        (lasting(&client, "bytes:>1s"), "in the selected streams has a duration with a unit in the field bytes"),
+        (lasting(&client, "took:>500 OR took:timeout"), ""),
+        (lasting(&client, "service:web bytes:>1MB status:>=500"), ""),
+        (sum("unwrap took | __error__=``"), "in the selected streams has a plain number in the field took"),
+        (old(r#"service=~"(?i)billing""#), r#"matches service=~"(?i)billing""#),
+        (old(r#"service=~"(?i)cart" | class=~"(?i)5xx""#), ""),
+        (
+            old(r#"status=~"(?i)5xx""#),
+            "in the selected streams has a text such as 5xx, instead of a number, in the field status",
+        ),
         (sum("unwrap tok"), "in the selected streams has the field tok"),
         (r#"{app="billing"} | json | msg="paid""#.to_owned(), "in the selected streams has the field msg"),
     ];
@@ -103,6 +122,9 @@ fn the_check_names_the_selector_or_field_that_has_matched_nothing() {
         assert_eq!(check(&client, &query, "false"), if lack.is_empty() { "matched: " } else { &unmatched }, "{query}");
     }
     assert!(check(&client, r#"{app="web"} |= "beat""#, "true").ends_with(r#"matches {app="web"} |= "beat""#));
+    let by_typo = r#"sum by (hots) (count_over_time({app="web"} [5m]))"#;
+    assert!(check(&client, by_typo, "true").ends_with("has the field hots"));
+    assert_eq!(check(&client, by_typo, "false"), "matched: ");
     assert_eq!(client.get_with("/logmesh/v1/matching", &[("query", "{app=")]).unwrap().status, 400);
 
     let reader = client.with_token(&create(&mesh.nodes[0], "--right read --selector {app=`web`}"));
@@ -111,7 +133,7 @@ fn the_check_names_the_selector_or_field_that_has_matched_nothing() {
         check(&reader, r#"{app="biling"}"#, "false")
     });
     mesh.nodes[1].kill9();
-    assert!(check(&client, r#"{app="away"}"#, "false").starts_with("unknown: it is unknown whether"));
+    assert!(check_once(&client, r#"{app="away"}"#, "false").starts_with("unknown: it is unknown whether"));
 }
 
 fn lasting(client: &Client, typed: &str) -> String {

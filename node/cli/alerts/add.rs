@@ -16,7 +16,7 @@ use super::super::output::{printable, stdout};
 use super::super::query::ANSWER_TIMEOUT;
 use super::super::words::{Searching, aloud, is_words, warn_unless_matching};
 use super::super::{Exit, Failure};
-use super::place::{Place, Ruler};
+use super::place::Place;
 use super::test::Past;
 
 /// Adds an alerting rule.
@@ -104,7 +104,7 @@ impl Add {
             write!(stdout(), "{}", to_yaml(&[("groups", vec![&group])].into()))?;
             return Ok(Exit::Done);
         }
-        self.warn_of_no_lines(&ruler, &query);
+        warn_unless_matching(client, ruler.tenant.as_deref(), &group.rules[0].expr, self.silent.is_some());
         if self.test {
             ruler.tell_recipients(&group)?;
             return self.past.test(&ruler, &[group], false);
@@ -148,13 +148,6 @@ impl Add {
     fn fields(&self) -> impl Iterator<Item = &str> {
         let list = self.silent.as_deref().or(self.by.as_deref()).unwrap_or_default();
         list.split(',').map(str::trim).filter(|field| !field.is_empty())
-    }
-
-    /// Warns if the rule has had nothing to watch. Only a rule about silence needs lines that have passed all its filters.
-    fn warn_of_no_lines(&self, ruler: &Ruler, query: &str) {
-        let labels = self.fields().filter(|_| self.silent.is_some());
-        let needed = labels.fold(query.to_owned(), |query, field| format!("{query}\n| {}!=\"\"", label(field)));
-        warn_unless_matching(&ruler.client, ruler.tenant.as_deref(), &needed, self.silent.is_some());
     }
 
     /// Returns the group, or its first mistake.

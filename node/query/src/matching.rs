@@ -27,7 +27,7 @@ pub struct Watched {
     pub scope: Scope,
     /// A log query or a metric query.
     pub query: String,
-    /// Whether a line must also have passed all its filters, as for an alert about silence.
+    /// Whether a line must also have passed all its filters and have the labels of its `by`, as for an alert about silence.
     pub is_whole: bool,
 }
 
@@ -52,7 +52,7 @@ impl QueryService {
         let (began, expr) = (Instant::now(), parse_request(&watched.query).map_err(QueryError::invalid)?);
         let window = self.limiter.readers(&watched.scope.tenants).range_within(WINDOW);
         let days = if window == WINDOW { format!("{DAYS} days") } else { human_duration(window) };
-        let lack = timeout(CHECK_TIMEOUT, self.first_lack(watched, sources(expr), window)).await;
+        let lack = timeout(CHECK_TIMEOUT, self.first_lack(watched, sources(expr, watched.is_whole), window)).await;
         let (state, message) = match lack {
             Ok(Ok(None)) => (MatchState::Matched, String::new()),
             Ok(Ok(Some(lack))) => (MatchState::Unmatched, format!("no line of the last {days} {lack}")),

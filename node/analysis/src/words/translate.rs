@@ -3,11 +3,11 @@
 use logmesh_base::record::DETECTED_LEVEL;
 use logmesh_logql::{
     CompareOp, ERROR, ERROR_DETAILS, Extraction, LabelFilter, LabelPick, LineFilter, LineOp, LinePattern, LogExpr,
-    MatchOp, Matcher, Quantity, REGEXES_MAX, Selector, Stage, label_of,
+    MatchOp, Matcher, REGEXES_MAX, Selector, Stage, label_of,
 };
 
 use super::{Clause, Node, TERMS_MAX, Test, Value, WordsError, escape, foreign_label, key_label, quote};
-use crate::needs::needs_label;
+use crate::needs::{form_of, needs_label, text_filter};
 
 /// The parts that a search adds to a query.
 #[derive(Default)]
@@ -254,12 +254,7 @@ fn any(mut filters: Vec<LabelFilter>, are_errors_kept: bool) -> Option<LabelFilt
     let last = if are_errors_kept { None } else { filters.pop() };
     let guarded = filters.into_iter().map(|filter| {
         let LabelFilter::Compare { name, value, .. } = &filter else { return filter };
-        let form = match value {
-            Quantity::Number(_) => "-?[0-9]+([.][0-9]+)?(e[-+]?[0-9]+)?",
-            Quantity::Duration(_) => "-?([0-9]+([.][0-9]+)?([nuµm]?s|m|h))+",
-            Quantity::Bytes(_) => "(?i)[0-9]+([.][0-9]+)? ?([kmgtp]i?)?b?",
-        };
-        LabelFilter::And(Box::new(text_filter(name, MatchOp::Match, form)), Box::new(filter))
+        LabelFilter::And(Box::new(text_filter(name, MatchOp::Match, form_of(value).regex)), Box::new(filter))
     });
     guarded.chain(last).reduce(|left, right| LabelFilter::Or(Box::new(left), Box::new(right)))
 }
@@ -301,10 +296,6 @@ fn filter(name: &str, value: &Value, is_negative: bool) -> LabelFilter {
             or_absent(LabelFilter::Compare { name: name.to_owned(), op, value: *value })
         }
     }
-}
-
-fn text_filter(name: &str, op: MatchOp, value: &str) -> LabelFilter {
-    LabelFilter::Text(Matcher { name: name.to_owned(), op, value: value.to_owned() })
 }
 
 fn opposite(op: CompareOp) -> CompareOp {

@@ -86,12 +86,13 @@ function Form({ rule, saved, close }: Opened & { close: () => void }): VNode {
   const isAlert = rule.type === "alerting";
   const isValid = areValid(edit.labels) && areValid(edit.annotations) && (!edit.test || NUMBER.test(edit.test[1]));
   const group = applied(saved, first, edit);
+  const isAboutSilence = Object.fromEntries(edit.annotations).logmesh_condition === "silent";
   const alone = isValid ? textOf({ ...group, rules: [group.rules[saved.at]] }) : null;
   return (
     <>
       <Fields {...{ edit, change, saved, isAlert }} />
       <Origin rule={rule} />
-      {!rule.group.selector && <Unmatched query={edit.query} />}
+      {!rule.group.selector && <Unmatched query={edit.query} isWhole={isAboutSilence} />}
       {isAlert && !rule.group.selector && <Preview group={alone} />}
       {isAlert && <Recipients group={alone} />}
       <Problem text={theirs ? "someone has changed this rule meanwhile, so yours is not saved. Theirs is below" : error} />
