@@ -51,7 +51,10 @@ fn the_rules_and_the_dashboard_use_what_a_node_serves() {
         Some(matches(ALERT, &client.get("/prometheus/api/v1/rules?mesh=true").unwrap().text()))
             .filter(|own| !own.is_empty())
     });
-    assert_eq!(matches(ALERT, &rules).symmetric_difference(&own).collect::<Vec<_>>(), ["LogmeshNotReady"]);
+    assert_eq!(
+        matches(ALERT, &rules).symmetric_difference(&own).collect::<Vec<_>>(),
+        ["LogmeshNotReady", "LogmeshRuleUnmatched"]
+    );
 
     let dashboard: Value = serde_json::from_str(&dashboard).unwrap();
     assert_eq!(dashboard["templating"]["list"][0]["type"], "datasource");

@@ -65,6 +65,27 @@ fn a_failing_rule_is_reported_until_it_is_corrected() {
 }
 
 #[test]
+fn a_rule_whose_lines_are_gone_is_reported_until_they_return() {
+    let _turn = Weight::Light.turn();
+    let (mesh, hook) = (Mesh::start(1, &[(QUICK.0, "1s"), ("LOGMESH_COPIES", "1")]), Webhook::start());
+    let (node, client) = (&mesh.nodes[0], mesh.client(0));
+    succeed(node, &format!("alerts receiver add hook --webhook {}", hook.url()));
+    for app in ["shop", "web"] {
+        push(&client, "default", json!({ "app": app }), "started");
+        succeed(node, &format!("alerts add {app} {{app=`{app}`}} --above 100"));
+    }
+    let matching =
+        || client.json("/prometheus/api/v1/rules?rule_name=shop")["data"]["groups"][0]["rules"][0]["matching"].take();
+    eventually(LONG_TIMEOUT, "the node knows of the match", || (matching()["state"] == "matched").then_some(()));
+    succeed(node, "delete {app=`shop`} --since 1h --yes");
+    let alert = wait(&hook, "firing", "LogmeshRuleUnmatched shop");
+    assert!(summary(&alert).starts_with(r#"the rule "shop" of the tenant "default" has no lines"#), "{alert}");
+    push(&client, "default", json!({ "app": "shop" }), "started again");
+    wait(&hook, "resolved", "LogmeshRuleUnmatched shop");
+    assert!(!reported(&hook).contains(&"LogmeshRuleUnmatched web".to_owned()));
+}
+
+#[test]
 fn what_only_one_node_knows_is_reported_until_it_is_over() {
     let _turn = Weight::Light.turn();
     let directory = tempfile::tempdir().unwrap();
@@ -161,9 +182,9 @@ fn reported(hook: &Webhook) -> Vec<String> {
     names.into_iter().filter(|name| !name.contains("Filling")).collect()
 }
 
-/// Returns the name of an alert, and its node or token.
+/// Returns the name of an alert, and its node, token or rule.
 fn name(alert: &Value) -> String {
-    ["alertname", "node", "token"]
+    ["alertname", "node", "token", "rule"]
         .iter()
         .filter_map(|label| alert["labels"][label].as_str())
         .collect::<Vec<_>>()

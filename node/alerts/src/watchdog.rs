@@ -6,6 +6,7 @@
 mod checks;
 mod copies;
 mod disk;
+mod unmatched;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -14,10 +15,11 @@ use logmesh_protocol::segment::SegmentId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-pub use self::checks::{CHECKS, Facts, Token, holders, is_away, rules};
+pub use self::checks::{CHECKS, Facts, Token, UNMATCHED, holders, is_away, rules};
 use self::copies::Copies;
 pub use self::disk::DiskSample;
 use self::disk::DiskTrend;
+pub use self::unmatched::{RuleName, Unmatched, watched};
 
 /// Follows the measurements of this node over time. The job and `/metrics` both add some.
 pub struct Trends {

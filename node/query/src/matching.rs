@@ -46,7 +46,8 @@ impl QueryService {
 
     /// Like [`QueryService::matching`], with all options.
     pub async fn watch(&self, watched: &Watched) -> Result<Matching, QueryError> {
-        if let Some(known) = self.answers.recent(watched, Duration::ZERO) {
+        let key = self.key_of(watched);
+        if let Some(known) = self.answers.recent(&key, Duration::ZERO) {
             return Ok(known);
         }
         let (began, expr) = (Instant::now(), parse_request(&watched.query).map_err(QueryError::invalid)?);
@@ -62,15 +63,16 @@ impl QueryService {
         };
         let pause = if state == MatchState::Matched { MATCHED_PAUSE } else { PAUSE.max(began.elapsed() * COST_FACTOR) };
         let matching = Matching { state, message: message.chars().take(MESSAGE_CHARACTERS_MAX).collect() };
-        self.answers.keep(watched, matching.clone(), pause);
+        self.answers.keep(key, matching.clone(), pause);
         Ok(matching)
     }
 
     /// Returns the answers for a list without a long wait. A task continues with the queries that remain unknown.
-    pub async fn watch_all(self: &Arc<Self>, all: &[Watched]) -> Vec<Matching> {
-        let mut due =
-            Vec::from_iter(all.iter().filter(|it| self.answers.recent(it, Duration::ZERO).is_none()).cloned());
-        due.sort_by_cached_key(|watched| self.answers.recent(watched, GRACE).is_some());
+    /// Answers are used for `patience` longer than usual.
+    pub async fn watch_all(self: &Arc<Self>, all: &[Watched], patience: Duration) -> Vec<Matching> {
+        let recent = |watched: &Watched, grace: Duration| self.answers.recent(&self.key_of(watched), patience + grace);
+        let mut due = Vec::from_iter(all.iter().filter(|it| recent(it, Duration::ZERO).is_none()).cloned());
+        due.sort_by_cached_key(|watched| recent(watched, GRACE).is_some());
         if !due.is_empty()
             && let Ok(turn) = self.answers.turn.clone().try_acquire_owned()
         {
@@ -88,7 +90,16 @@ impl QueryService {
         }
         let (state, message) = unknown("the node has not searched yet");
         let waiting = Matching { state, message };
-        all.iter().map(|watched| self.answers.recent(watched, GRACE).unwrap_or_else(|| waiting.clone())).collect()
+        all.iter().map(|watched| recent(watched, GRACE).unwrap_or_else(|| waiting.clone())).collect()
+    }
+
+    /// Has the selector of the scope, so that an answer never reaches a token that may read other streams. Has the deletions
+    /// too, which can hide the only lines that have matched.
+    fn key_of(&self, Watched { scope, query, is_whole }: &Watched) -> blake3::Hash {
+        let masks = self.coordinator.local.deleted.borrow().masks.clone();
+        let deletions = Vec::from_iter(scope.tenants.iter().map(|tenant| masks.version(tenant)));
+        let parts = serde_json::json!([scope.tenants, scope.selector, query, is_whole, deletions]);
+        blake3::hash(parts.to_string().as_bytes())
     }
 
     /// Returns the end of the sentence about the first need that no line meets.
@@ -134,25 +145,17 @@ impl Default for Answers {
 
 impl Answers {
     /// Returns the answer, unless it has been outdated for longer than `grace`.
-    fn recent(&self, watched: &Watched, grace: Duration) -> Option<Matching> {
-        let (matching, due) = self.known.lock().get(&watched.key()).cloned()?;
+    fn recent(&self, key: &blake3::Hash, grace: Duration) -> Option<Matching> {
+        let (matching, due) = self.known.lock().get(key).cloned()?;
         (Instant::now() < due + grace).then_some(matching)
     }
 
-    fn keep(&self, watched: &Watched, matching: Matching, pause: Duration) {
+    fn keep(&self, key: blake3::Hash, matching: Matching, pause: Duration) {
         let mut known = self.known.lock();
         if known.len() >= ANSWERS_MAX {
             known.clear();
         }
-        known.insert(watched.key(), (matching, Instant::now() + pause));
-    }
-}
-
-impl Watched {
-    /// Has the selector of the scope, so that an answer never reaches a token that may read other streams.
-    fn key(&self) -> blake3::Hash {
-        let parts = serde_json::json!([self.scope.tenants, self.scope.selector, self.query, self.is_whole]);
-        blake3::hash(parts.to_string().as_bytes())
+        known.insert(key, (matching, Instant::now() + pause));
     }
 }
 

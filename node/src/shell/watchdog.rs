@@ -1,12 +1,13 @@
 //! Runs the [alerts about the mesh](logmesh_alerts::watchdog) while a receiver takes them.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::FutureExt;
 use logmesh_alerts::alert::Observation;
 use logmesh_alerts::rule::Group;
-use logmesh_alerts::watchdog::{self, CHECKS, Facts, Trouble, Troubles};
+use logmesh_alerts::watchdog::{self, CHECKS, Facts, Trouble, Troubles, UNMATCHED, Unmatched};
 use logmesh_api::problems::{self, NEARLY_FULL};
 use logmesh_api::wording::{human_count, human_duration};
 use logmesh_protocol::query::Completeness;
@@ -29,8 +30,10 @@ pub(super) async fn run(app: &SharedApp) -> Outcome {
             *own.lock() = troubles(app).await?;
             let group = Group::parse(watchdog::rules(watch_after).as_bytes()).expect("the built-in rules are valid");
             // The ruler belongs to the node, and must not keep it alive.
-            let (weak, shared) = (Arc::downgrade(app), own.clone());
-            let observe = move |rule: usize, at| observe(weak.clone(), shared.lock().clone(), rule, at).boxed();
+            let (weak, shared, unmatched) = (Arc::downgrade(app), own.clone(), Arc::new(Unmatched::new(watch_after)));
+            let observe = move |rule: usize, at| {
+                observe(weak.clone(), shared.lock().clone(), unmatched.clone(), rule, at).boxed()
+            };
             app.alerts.ruler.set_built_in(Some((group, Arc::new(observe))));
         }
         while is_watched() {
@@ -89,10 +92,20 @@ async fn troubles(app: &App) -> Result<Troubles, Failure> {
 }
 
 /// Evaluates one rule of the built-in group.
-async fn observe(app: Weak<App>, own: Troubles, rule: usize, at: Timestamp) -> Result<Observation, QueryError> {
+async fn observe(
+    app: Weak<App>,
+    own: Troubles,
+    unmatched: Arc<Unmatched>,
+    rule: usize,
+    at: Timestamp,
+) -> Result<Observation, QueryError> {
     let app = app.upgrade().ok_or(QueryError::Stopping)?;
     // A node that has just started has not heard the others yet.
     app.queries.refuse_while_looking()?;
+    let unmatched = match CHECKS[rule].name {
+        UNMATCHED => unmatched.find(&app.alerts.ruler, &app.queries).await,
+        _ => BTreeSet::new(),
+    };
     let members = app.members().await.ok_or(QueryError::Stopping)?;
     let seen = app.seen.borrow().clone();
     let others =
@@ -100,7 +113,8 @@ async fn observe(app: Weak<App>, own: Troubles, rule: usize, at: Timestamp) -> R
     let troubles = others.chain([(app.node, own)]).map(|(node, troubles)| (node.to_string(), troubles)).collect();
     let (watch_after, copies) = (app.config.alerts.watch_after, app.settings.current().copies.into());
     let forwarders = app.troubled_forwarders();
-    let facts = Facts { at, watch_after, copies, members, forwarders, troubles, tokens: app.expiring_tokens() };
+    let facts =
+        Facts { at, watch_after, copies, members, forwarders, troubles, tokens: app.expiring_tokens(), unmatched };
     Ok(Observation {
         series: (CHECKS[rule].find)(&facts),
         completeness: Completeness::default(),

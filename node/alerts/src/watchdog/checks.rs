@@ -1,6 +1,6 @@
 //! The rules of the built-in group, and what each finds in the facts about the mesh.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use logmesh_api::hosts::{Host, HostState};
@@ -10,12 +10,13 @@ use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::config::show_duration;
 use serde_json::json;
 
-use super::{Trouble, Troubles, interval};
+use super::{RuleName, Trouble, Troubles, interval};
 use crate::alert::{Observed, Pairs};
 
-/// A rule about the mesh. `deploy/examples/prometheus-rules.yaml` has one with the same name.
+/// A rule about the mesh. `deploy/examples/prometheus-rules.yaml` has one with the same name, except for [`UNMATCHED`].
 pub struct Check {
-    name: &'static str,
+    /// The name of the alert.
+    pub name: &'static str,
     severity: &'static str,
     /// The rule's `for`, in fifths of `alerts.watch_after`.
     fifths: u32,
@@ -39,6 +40,8 @@ pub struct Facts {
     pub troubles: BTreeMap<String, Troubles>,
     /// The tokens that expire.
     pub tokens: Vec<Token>,
+    /// The alerting rules that cannot fire. Only the rule [`UNMATCHED`] needs them.
+    pub unmatched: BTreeSet<RuleName>,
 }
 
 /// A token that expires, and that no other token of its name outlives.
@@ -90,7 +93,11 @@ pub const CHECKS: &[Check] = &[
         fifths: 5,
         find: |facts| forwarders(facts, &HostState::Late),
     },
+    Check { name: UNMATCHED, severity: "warning", fifths: 30, find: unmatched },
 ];
+
+/// The name of the alert about rules that match nothing.
+pub const UNMATCHED: &str = "LogmeshRuleUnmatched";
 
 /// Returns the group in the form of a rule file. `keep_firing_for` covers the time that a restarted node needs to find
 /// its troubles again.
@@ -101,7 +108,7 @@ pub fn rules(watch_after: Duration) -> String {
             "alert": check.name,
             "expr": "vector(1)",
             "for": fifths(check.fifths),
-            "keep_firing_for": fifths(1),
+            "keep_firing_for": fifths((check.fifths / 5).max(1)),
             "labels": { "severity": check.severity },
         })
     });
@@ -202,6 +209,18 @@ fn tokens(facts: &Facts) -> Vec<Observed> {
     series.collect()
 }
 
+/// Leaves out the part that has matched nothing, because it quotes the query.
+fn unmatched(facts: &Facts) -> Vec<Observed> {
+    let series = facts.unmatched.iter().take(UNMATCHED_MAX).map(|RuleName { tenant, group, rule }| {
+        let labels = [("tenant", tenant), ("rule_group", group), ("rule", rule)];
+        let labels = labels.map(|(name, value)| (name.to_owned(), value.clone()));
+        let advice =
+            "`logmesh alerts` names the part. Correct the rule, or silence this alert if the lines are yet to come";
+        observed(labels.into(), format!("the rule {rule:?} of the tenant {tenant:?} has no lines to watch; {advice}"))
+    });
+    series.collect()
+}
+
 fn remaining(facts: &Facts) -> impl Iterator<Item = &Member> {
     facts.members.iter().filter(|member| member.state != MemberState::Departed)
 }
@@ -220,6 +239,8 @@ fn observed(labels: Pairs, sentence: String) -> Observed {
 const TOKEN_NOTICE: Duration = Duration::from_hours(7 * 24);
 /// Maximum alerts about tokens. Those that expire later are left out.
 const TOKENS_MAX: usize = 100;
+/// Maximum alerts about rules that match nothing. The last ones by name are left out.
+const UNMATCHED_MAX: usize = 100;
 /// Maximum forwarders that get an alert of their own.
 const FORWARDERS_MAX: usize = 20;
 
@@ -249,6 +270,7 @@ mod tests {
             troubles: [(third.node.clone(), Troubles::decode(&troubles.encode().unwrap_or_default()))].into(),
             members: vec![member("a"), member("b"), third],
             tokens: Vec::new(),
+            unmatched: BTreeSet::new(),
             forwarders: Vec::new(),
         };
         let found = CHECKS.iter().filter(|check| !(check.find)(&facts).is_empty());

@@ -7,8 +7,9 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::Uri;
 use logmesh_alerts::history::{self, Wanted};
+use logmesh_alerts::watchdog;
 use logmesh_api::alerts::states::{GroupStatus, Groups};
-use logmesh_query::{Scope, Watched};
+use logmesh_query::Scope;
 use logmesh_runtime::clock::Clock;
 use serde_json::{Value, json};
 
@@ -71,13 +72,11 @@ async fn add_matching(app: &App, groups: &mut [GroupStatus]) {
     for group in groups.iter_mut().filter(|group| !group.tenant.is_empty()) {
         let scope = Scope::new(vec![group.tenant.clone()], group.selector.clone());
         for rule in &mut group.rules {
-            let condition = rule.alerting.as_ref().and_then(|it| it.annotations.get("logmesh_condition"));
-            let is_whole = condition.is_some_and(|condition| condition == "silent");
-            watched.push(Watched { scope: scope.clone(), query: rule.query.clone(), is_whole });
+            watched.push(watchdog::watched(&scope, &rule.query, rule.alerting.as_ref().map(|it| &it.annotations)));
             places.push(&mut rule.matching);
         }
     }
-    for (place, matching) in places.into_iter().zip(app.queries.watch_all(&watched).await) {
+    for (place, matching) in places.into_iter().zip(app.queries.watch_all(&watched, Duration::ZERO).await) {
         *place = Some(matching);
     }
 }
