@@ -124,6 +124,10 @@ fn a_rule_that_has_matched_nowhere_for_days_says_so() {
         let path = format!("{RULES}?name={name}&action=drop&words={name}");
         assert_eq!(mesh.client(0).post(&path, &[], b"").unwrap().status, 204);
     }
+    let backup = mesh.directory().join("backup").display().to_string();
+    run(&mesh.nodes[0], &["backup", "--to", &backup]);
+    run(&mesh.nodes[0], &["rules", "remove", "never"]);
+    run(&mesh.nodes[0], &["rules", "add", "never", "--drop", "--words", "typo"]);
     let web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
     assert!(!run(&mesh.nodes[0], &["rules", "list"]).contains("matched nothing"));
     restart_with_clock(&mut mesh.nodes[0], "+5d");
@@ -134,6 +138,20 @@ fn a_rule_that_has_matched_nowhere_for_days_says_so() {
     eventually(LONG_TIMEOUT, "the matches are noticed", || (idle() == json!({"never": 4})).then_some(()));
     let said = run(&mesh.nodes[0], &["rules", "list"]);
     assert!(said.contains("rule never has matched nothing for 4 days") && !said.contains("here has"), "{said}");
+    run(&mesh.nodes[0], &["restore", "--from", &backup, "--rewind", "--yes"]);
+    assert_eq!(idle(), json!({}), "the restored rule has had no time to match");
+}
+
+#[test]
+fn a_small_sample_is_no_problem_but_a_rule_that_drops_all_is() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    for (rule, is_problem) in [("name=few&action=sample&one_in=1000", false), ("name=none&action=drop", true)] {
+        assert_eq!(mesh.client(0).post(&format!("{RULES}?{rule}&words=tick"), &[], b"").unwrap().status, 204);
+        push(&mesh.client(0), &json!({"app": "a"}), &at_once(["tick"; 500]));
+        let said = run(&mesh.nodes[0], &["status"]);
+        assert!(said.contains("of 500 recent records") && said.contains("nearly all") == is_problem, "{said}");
+    }
 }
 
 #[test]

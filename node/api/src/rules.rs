@@ -30,6 +30,8 @@ pub struct Drops {
     pub passed: u64,
     /// Number of dropped records, by the name of the rule.
     pub rules: BTreeMap<String, u64>,
+    /// Number of the dropped records that samples have left out.
+    pub sampled_out: u64,
 }
 
 impl Drops {
@@ -38,10 +40,10 @@ impl Drops {
         self.rules.values().fold(0, |sum, records| sum.saturating_add(*records))
     }
 
-    /// Tells whether nearly all records were dropped, which suggests a wrong rule.
+    /// Tells whether nearly all records were dropped, which suggests a wrong rule. A sample drops its share on purpose.
     pub fn is_nearly_all(&self) -> bool {
-        let dropped = u128::from(self.dropped());
-        dropped > 0 && 100 * dropped >= NEARLY_ALL_PERCENT * (dropped + u128::from(self.passed))
+        let lost = u128::from(self.dropped().saturating_sub(self.sampled_out));
+        lost > 0 && 100 * lost >= NEARLY_ALL_PERCENT * (u128::from(self.dropped()) + u128::from(self.passed))
     }
 }
 

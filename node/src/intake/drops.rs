@@ -18,12 +18,19 @@ impl RecentDrops {
         Self { periods: Default::default(), began: Instant::now() }
     }
 
-    /// Counts a delivery in which each of `rules` has dropped some records, and `passed` records remained.
-    pub(super) fn add<'a>(&mut self, tenant: &str, passed: u64, rules: impl Iterator<Item = (&'a str, u64)>) {
+    /// Counts a delivery in which each of `rules` has dropped some records, and `passed` records remained. Samples have
+    /// left out `sampled_out` of the dropped ones.
+    pub(super) fn add<'a>(
+        &mut self,
+        tenant: &str,
+        passed: u64,
+        sampled_out: u64,
+        rules: impl Iterator<Item = (&'a str, u64)>,
+    ) {
         self.advance();
         let present = &mut self.periods[0];
         if present.len() < TENANTS_MAX || present.contains_key(tenant) {
-            add_to(present, tenant, passed, rules);
+            add_to(present, tenant, passed, sampled_out, rules);
         }
     }
 
@@ -33,7 +40,7 @@ impl RecentDrops {
         let mut all = BTreeMap::new();
         for drops in self.periods.iter().flat_map(BTreeMap::values) {
             let rules = drops.rules.iter().map(|(rule, records)| (rule.as_str(), *records));
-            add_to(&mut all, &drops.tenant, drops.passed, rules);
+            add_to(&mut all, &drops.tenant, drops.passed, drops.sampled_out, rules);
         }
         all.into_values().collect()
     }
@@ -53,10 +60,12 @@ fn add_to<'a>(
     all: &mut BTreeMap<String, Drops>,
     tenant: &str,
     passed: u64,
+    sampled_out: u64,
     rules: impl Iterator<Item = (&'a str, u64)>,
 ) {
     let drops = all.entry(tenant.to_owned()).or_insert_with(|| Drops { tenant: tenant.to_owned(), ..Drops::default() });
     drops.passed += passed;
+    drops.sampled_out += sampled_out;
     for (rule, records) in rules.filter(|(_, records)| *records > 0) {
         *drops.rules.entry(rule.to_owned()).or_default() += records;
     }
@@ -74,10 +83,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn old_records_do_not_hide_that_nearly_all_new_ones_are_dropped() {
         let mut recent = RecentDrops::new();
-        recent.add("a", 1000, [("r", 1), ("unused", 0)].into_iter());
+        recent.add("a", 1000, 0, [("r", 1), ("unused", 0)].into_iter());
         for (counted, is_nearly_all) in [((101, 1001), false), ((200, 2), true)] {
             tokio::time::advance(PERIOD).await;
-            recent.add("a", 1, [("r", 100)].into_iter());
+            recent.add("a", 1, 0, [("r", 100)].into_iter());
             let drops = recent.tenants().remove(0);
             assert_eq!(((drops.dropped(), drops.passed), drops.is_nearly_all()), (counted, is_nearly_all));
             assert_eq!(drops.rules.len(), 1);

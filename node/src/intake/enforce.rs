@@ -126,7 +126,14 @@ impl Rules {
             let compiled = &mut *self.0.lock();
             // A rule can be removed while a delivery is stored.
             let current = counts().filter(|(rule, _)| compiled.rules.iter().any(|known| Arc::ptr_eq(known, rule)));
-            compiled.drops.add(tenant, effects.passed, current.map(|(rule, records)| (rule.name.as_str(), records)));
+            let samples = current.clone().filter(|(rule, _)| rule.definition.one_in.is_some());
+            let sampled_out = samples.map(|(_, records)| records).sum();
+            compiled.drops.add(
+                tenant,
+                effects.passed,
+                sampled_out,
+                current.map(|(rule, records)| (rule.name.as_str(), records)),
+            );
         }
         counts().map(|(_, records)| records).sum()
     }

@@ -22,6 +22,7 @@ use logmesh_runtime::clock::rfc3339;
 pub(super) use self::archived::with_archived;
 use crate::auth::TOKEN_ROWS;
 use crate::forwarders::key;
+use crate::rules::{self, idle};
 use crate::snapshot::Snapshot;
 
 /// The changes of a restore, in the order in which they are made.
@@ -148,6 +149,10 @@ impl Plan {
                 self.rewind(table, (noun, &row.key), None, facts.now);
             }
         }
+        // The mark of a rule is about the definition that the restore replaces. The nodes write a new one.
+        let names = self.policies.iter().filter_map(|row| row.key.strip_prefix(rules::PREFIX));
+        let marks = Vec::from_iter(names.map(idle::key).filter(|key| table.get(key).is_some()));
+        self.policies.extend(marks.iter().filter_map(|key| table.remove(key)));
         let counts = counts.into_iter().filter(|(_, count)| *count > 0);
         self.report.changes.extend(counts.map(|(noun, count)| format!("{noun}: {count} restored")));
     }
