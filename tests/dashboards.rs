@@ -38,7 +38,7 @@ fn a_file_reaches_all_nodes_and_its_export_changes_nothing() {
     mesh.nodes[0].kill9();
     mesh.nodes[0].restart();
     assert_eq!(mesh.client(0).json(&format!("{LIST}/{id}")), saved);
-    assert_eq!(one.json("/logmesh/v1/status")["policy_count"], 0, "dashboards do not keep a node from joining");
+    assert_ne!(one.json("/logmesh/v1/status")["policy_count"], 0, "dashboards keep a node from joining another mesh");
 }
 
 #[test]

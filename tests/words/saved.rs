@@ -24,6 +24,7 @@ fn a_saved_field_works_on_old_lines_of_its_streams_on_every_node() {
     eventually(SHORT_TIMEOUT, "the other node has the fields", || {
         (names(&other) == "pid took user user").then_some(())
     });
+    assert_eq!(one.json("/logmesh/v1/status")["policy_count"], 4, "they keep a node from joining another mesh");
     let cases = [
         ("user:root", 20),
         ("user:ANN", 11),

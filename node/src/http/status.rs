@@ -25,7 +25,7 @@ use crate::auth::{Grant, Right};
 use crate::changes::HISTORY_PREFIX;
 use crate::forwarders::key;
 use crate::rules::idle;
-use crate::{dashboards, views};
+use crate::views;
 
 /// Returns the state as far as `grant` may see it, or `None` if the state machine has stopped.
 pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
@@ -94,11 +94,8 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
 
 /// Returns whether a policy keeps a node from joining another mesh.
 fn is_counted(key: &str) -> bool {
-    let others = [HISTORY_PREFIX, views::PREFIX, dashboards::PREFIX, silences::PREFIX, placement::SHED_PREFIX];
-    !others
-        .iter()
-        .chain(&[archive::PREFIX, key::PREFIX, idle::PREFIX, logmesh_query::saved_fields::PREFIX])
-        .any(|prefix| key.starts_with(prefix))
+    let others = [HISTORY_PREFIX, views::PREFIX, silences::PREFIX, placement::SHED_PREFIX];
+    !others.iter().chain(&[archive::PREFIX, key::PREFIX, idle::PREFIX]).any(|prefix| key.starts_with(prefix))
 }
 
 /// Removes the sums over all tenants, from which a client could subtract its own records. Problems and backlogs stay.
