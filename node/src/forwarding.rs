@@ -128,14 +128,12 @@ impl Forwarding {
         if wanted <= 1 {
             return 1;
         }
-        let stored = Some(Instant::now());
-        let (_waiting, mut progress) = (Waiting::new(&self.waiting), self.progress.subscribe());
-        self.on_stored();
+        let (stored, _waiting) = (Some(Instant::now()), Waiting::new(&self.waiting));
         let failures = |progress: &Progress| (progress.status.refused_records, progress.status.lost_batches);
-        let before = failures(&progress.borrow());
-        let is_done = |now: &Progress| stored < if wanted > 2 { now.confirmed_until } else { now.sent_until };
-        _ = timeout(COPIES_WAIT, progress.wait_for(is_done)).await;
-        let (now, confirming) = (progress.borrow(), self.terms.borrow().as_ref().map_or(1, |terms| terms.copies));
+        let before = failures(&self.progress.borrow());
+        self.wait_until(COPIES_WAIT, |now| stored < if wanted > 2 { now.confirmed_until } else { now.sent_until })
+            .await;
+        let (now, confirming) = (self.progress.borrow(), self.terms.borrow().as_ref().map_or(1, |terms| terms.copies));
         match () {
             // The refused or lost records may be these.
             () if failures(&now) != before => 1,
@@ -144,11 +142,17 @@ impl Forwarding {
         }
     }
 
-    /// Waits until the job has counted all batches that are stored now, so that the status includes them.
-    pub(crate) async fn wait_for_count(&self) {
-        let (stored, mut progress) = (Some(Instant::now()), self.progress.subscribe());
+    /// Waits a while until the job has counted all batches that are stored now. Returns whether it has.
+    pub(crate) async fn wait_for_count(&self) -> bool {
+        let stored = Some(Instant::now());
+        self.wait_until(COUNT_WAIT, |now| stored < now.counted_until).await
+    }
+
+    /// Wakes the job, and returns whether it makes some progress within `limit`.
+    async fn wait_until(&self, limit: Duration, is_done: impl FnMut(&Progress) -> bool) -> bool {
+        let mut progress = self.progress.subscribe();
         self.on_stored();
-        _ = timeout(COUNT_WAIT, progress.wait_for(|now| stored < now.counted_until)).await;
+        timeout(limit, progress.wait_for(is_done)).await.is_ok()
     }
 
     /// Returns the state of the delivery. Only a reader of all tenants gets its volume, and the reason for refusals.

@@ -13,8 +13,8 @@ use super::harness::{
     url_of, wait_confirmed, wait_delivery, wait_problem,
 };
 use crate::harness::{
-    Client, LONG_TIMEOUT, Mesh, Node, Protocol, Record, SHORT_TIMEOUT, Weight, count, eventually, find_all, now_nanos,
-    records, run_logmesh,
+    Client, FaultyDisk, LONG_TIMEOUT, Mesh, Node, Protocol, Record, SHORT_TIMEOUT, Weight, count, eventually, find_all,
+    now_nanos, records, run_logmesh,
 };
 
 const APP: &str = r#"{app="shop"}"#;
@@ -50,8 +50,25 @@ fn the_status_counts_each_acknowledged_push_at_once() {
     mesh.nodes[0].kill9();
     for pushes in 1..=5 {
         push(&web, 1);
-        assert_eq!(web.client().json("/logmesh/v1/status")["forwarding"]["unconfirmed_batches"], pushes);
+        let delivery = wait_delivery(&web, "it has counted", |delivery| delivery["is_outdated"] == false);
+        assert_eq!(delivery["unconfirmed_batches"], pushes);
     }
+}
+
+#[test]
+fn the_status_says_if_a_slow_disk_delays_its_count() {
+    let _turn = Weight::Light.turn();
+    let mesh = members(1);
+    let disk = FaultyDisk::new(mesh.directory());
+    let web = start_forwarder(disk.beneath(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({})))));
+    // The job stands still while it saves which batches are confirmed.
+    disk.fail(&["sync 4000 /"]);
+    eventually(LONG_TIMEOUT, "the count is outdated", || {
+        push(&web, 1);
+        (0..10).any(|_| web.client().json("/logmesh/v1/status")["forwarding"]["is_outdated"] == true).then_some(())
+    });
+    disk.fail(&[]);
+    wait_confirmed(&web);
 }
 
 #[test]

@@ -66,7 +66,9 @@ pub(super) fn wait_delivery(forwarder: &Node, what: &str, holds: impl Fn(&Value)
 
 /// Waits until members have confirmed all batches that the forwarder knows of.
 pub(super) fn wait_confirmed(forwarder: &Node) -> Value {
-    wait_delivery(forwarder, "all is confirmed", |delivery| delivery["unconfirmed_batches"] == 0)
+    wait_delivery(forwarder, "all is confirmed", |delivery| {
+        delivery["unconfirmed_batches"] == 0 && delivery["is_outdated"] != true
+    })
 }
 
 /// Waits until a forwarder reports a problem that contains `text`.

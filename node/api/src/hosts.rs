@@ -90,6 +90,8 @@ pub struct Forwarding {
     pub unconfirmed_batches: u64,
     /// Their approximate size on disk.
     pub unconfirmed_bytes: u64,
+    /// Whether these numbers may lack the latest batches, because the node was too busy to count them.
+    pub is_outdated: bool,
     /// The size of the requests that members have answered since the start.
     pub sent_bytes: u64,
     /// The records that members have refused for good since the start.

@@ -66,7 +66,12 @@ pub(super) fn end(host: &mut Host) {
 /// Waits until members have confirmed all records of a forwarder.
 pub(super) fn wait_until_confirmed(host: &Host) -> Result<(), Failure> {
     let unconfirmed = |running: &Status| running.forwarding.as_ref().map_or(0, |sent| sent.unconfirmed_batches);
-    match wait_for(host, |running| unconfirmed(running) == 0)? {
+    let is_counted = |running: &Status| running.forwarding.as_ref().is_none_or(|sent| !sent.is_outdated);
+    match wait_for(host, |running| is_counted(running) && unconfirmed(running) == 0)? {
+        running if !is_counted(&running) => Err(Failure::NotDone(
+            "this forwarder is too busy to count its unconfirmed batches. Nothing has changed, and the token is still valid"
+                .to_owned(),
+        )),
         running if unconfirmed(&running) == 0 => Ok(()),
         running => Err(Failure::NotDone(format!(
             "members have not confirmed {} batches of this forwarder, which a member would not keep. `logmesh status` \

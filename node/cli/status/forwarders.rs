@@ -19,6 +19,7 @@ pub(super) fn show_delivery(delivery: &Forwarding) -> String {
     let name = if host.is_empty() { "not enrolled yet".to_owned() } else { format!("known to the mesh as {host}") };
     let member = member.as_ref().map_or("no member has answered yet".to_owned(), |url| format!("to {url}"));
     let waiting = match unconfirmed_batches {
+        0 if delivery.is_outdated => "unknown; the node is too busy to count its batches".to_owned(),
         0 => "nothing; members have confirmed all records".to_owned(),
         count => {
             let (count, bytes) = (human_count(*count), human_bytes(*unconfirmed_bytes));

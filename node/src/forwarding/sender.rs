@@ -228,6 +228,7 @@ impl Sender {
             unsent_batches: unsent_amount.batches,
             unconfirmed_batches: amount.batches,
             unconfirmed_bytes: amount.bytes,
+            is_outdated: false,
             sent_bytes: self.sent_bytes,
             refused_records: self.refused_records,
             lost_batches: self.outbox.lost,

@@ -2,6 +2,7 @@
 
 use logmesh_alerts::silences;
 use logmesh_api::archive::Archive;
+use logmesh_api::hosts::Forwarding;
 use logmesh_api::status::{
     Balance, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, NodeState, RefusedPeer, Repair, Segment,
     SegmentTotals, ShorterRetention, Status, Store,
@@ -29,9 +30,7 @@ use crate::views;
 
 /// Returns the state as far as `grant` may see it, or `None` if the state machine has stopped.
 pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
-    if let Some(forwarding) = &app.forwarding {
-        forwarding.wait_for_count().await;
-    }
+    let forwarding = delivery(app, grant).await;
     let Overview { members, segments, repair: repair_status } = overview(app).await?;
     let expiry = app.mesh.ask(|replica, now| expiry(&replica.clock_status(now), &replica.retention_status())).await?;
     let deletion_count =
@@ -80,7 +79,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         archive: archive_for(app, grant).await,
         members,
         forwarders: app.forwarders_status(grant),
-        forwarding: app.forwarding.as_ref().map(|forwarding| forwarding.status(grant.covers_all())),
+        forwarding,
         message_versions: Versions::PRESENT.to_string(),
         refused: refused(app),
         segments,
@@ -90,6 +89,13 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         jobs: jobs(app),
     };
     Some(if grant.covers_all() { status } else { without_volume(status) })
+}
+
+/// Returns the state of a forwarder's delivery.
+async fn delivery(app: &App, grant: &Grant) -> Option<Forwarding> {
+    let forwarding = app.forwarding.as_ref()?;
+    let is_outdated = !forwarding.wait_for_count().await;
+    Some(Forwarding { is_outdated, ..forwarding.status(grant.covers_all()) })
 }
 
 /// Returns whether a policy keeps a node from joining another mesh.

@@ -11,6 +11,7 @@ export interface Forwarding {
   unsent_batches: number;
   unconfirmed_batches: number;
   unconfirmed_bytes: number;
+  is_outdated: boolean;
   sent_bytes: number;
   refused_records: number;
   lost_batches: number;
@@ -20,15 +21,18 @@ export interface Forwarding {
 export function Delivery({ delivery }: { delivery: Forwarding }): VNode {
   const { host, member, unconfirmed_batches: unconfirmed, lost_batches: lost, problems } = delivery;
   const batches = (n: number) => plural(n, "batch", "batches");
+  const [none, reason] = delivery.is_outdated
+    ? ["Unknown", "the node is too busy to count its batches"]
+    : ["Nothing", "members have confirmed all records"];
   const figures: Figure[] = [
     ["Forwarder", host || "Not enrolled", "this page searches only this host"],
     ["Sent", bytes(delivery.sent_bytes), member ? `since the start; last to ${member}` : "no member has answered yet"],
     [
       "Waiting",
-      unconfirmed ? batches(unconfirmed) : "Nothing",
+      unconfirmed ? batches(unconfirmed) : none,
       unconfirmed
         ? `${bytes(delivery.unconfirmed_bytes)}; no member has ${count(delivery.unsent_batches)} of them`
-        : "members have confirmed all records",
+        : reason,
     ],
     ["Refused", plural(delivery.refused_records, "record"), "by members, since the start"],
     ["Lost", lost ? batches(lost) : "Nothing", "before it was sent"],
