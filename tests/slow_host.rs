@@ -98,42 +98,58 @@ fn a_scan_that_waits_for_a_slow_disk_moves() {
     }
 }
 
+/// Stops the node, and runs `attempt`, which lets it continue. A query waits only until gossip finds the node away, and on a busy
+/// machine for other nodes too. So an attempt can miss the interim answer, and is then repeated.
+fn until_interim_is_seen(mesh: &mut Mesh, attempt: impl Fn(&Mesh) -> bool) {
+    eventually(LONG_TIMEOUT, "an interim answer names the stopped node", || {
+        mesh.wait_met();
+        mesh.nodes[SLOW].signal("STOP");
+        attempt(mesh).then_some(())
+    });
+}
+
 #[test]
 fn an_answer_in_parts_says_for_whom_it_waits_and_what_the_others_have() {
     let _turn = Weight::Light.turn();
-    let mesh = Mesh::start(3, &[]);
+    let mut mesh = Mesh::start(3, &[]);
     let (id, client) = (fill(&mesh), mesh.client(0));
-    mesh.nodes[SLOW].signal("STOP");
-    let request = client.agent().get(client.url("/logmesh/v1/search"));
-    let reply =
-        request.query_pairs([("query", &*new_count()), ("instant", "true"), ("interim", "true")]).call().unwrap();
-    let lines = BufReader::new(reply.into_body().into_reader()).lines();
-    let mut lines = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
-    let state = |line: Value| json!([line["data"]["result"][0]["value"][1], line["done"], line["complete"]]);
-    assert_eq!(lines.next().unwrap()["waiting_for"], json!([id]));
-    assert_eq!(state(lines.find(|line| line["interim"] == true).unwrap()), json!([LINES.to_string(), false, false]));
-    mesh.nodes[SLOW].signal("CONT");
-    let last = state(lines.last().unwrap());
-    assert_eq!((&last[0], &last[1]), (&json!(LINES.to_string()), &json!(true)));
+    let state = |line: &Value| json!([line["data"]["result"][0]["value"][1], line["done"], line["complete"]]);
+    until_interim_is_seen(&mut mesh, |mesh| {
+        let request = client.agent().get(client.url("/logmesh/v1/search"));
+        let reply =
+            request.query_pairs([("query", &*new_count()), ("instant", "true"), ("interim", "true")]).call().unwrap();
+        let lines = BufReader::new(reply.into_body().into_reader()).lines();
+        let mut lines = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+        let is_named = lines.any(|line| line["waiting_for"] == json!([id]));
+        let interim = lines.find(|line| line["interim"] == true);
+        mesh.nodes[SLOW].signal("CONT");
+        let Some(interim) = interim.filter(|_| is_named) else { return false };
+        assert_eq!(state(&interim), json!([LINES.to_string(), false, false]));
+        let last = state(&lines.last().unwrap());
+        assert_eq!((&last[0], &last[1]), (&json!(LINES.to_string()), &json!(true)));
+        true
+    });
 }
 
 #[test]
 fn a_terminal_shows_for_whom_a_query_waits_and_what_the_others_have() {
     let _turn = Weight::Light.turn();
-    let mesh = Mesh::start(3, &[]);
+    let mut mesh = Mesh::start(3, &[]);
     Protocol::LokiJson.push_well(&mesh.client(0), "slow", &records(1));
     let line = format!("{} query '{{app=\"slow\"}}' --node {}", binary().display(), mesh.client(0).url(""));
-    let mut terminal = Command::new("script");
-    terminal.args(["--quiet", "--return", "--command", &line, "/dev/null"]).env("TERM", "xterm");
-    mesh.nodes[SLOW].signal("STOP");
-    let mut terminal = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let (mut screen, mut said) = (BufReader::new(terminal.stdout.take().unwrap()), String::new());
-    while !said.contains("level=info") {
-        assert!(screen.read_line(&mut said).unwrap() > 0, "{said}");
-    }
-    let host = format!("waiting for {} for", mesh.nodes[SLOW].plan.name);
-    assert!(said.contains(&host) && said.contains("incomplete, so far:"), "{said}");
-    mesh.nodes[SLOW].signal("CONT");
-    screen.read_to_string(&mut said).unwrap();
-    assert!(terminal.wait().unwrap().success(), "{said}");
+    until_interim_is_seen(&mut mesh, |mesh| {
+        let mut terminal = Command::new("script");
+        terminal.args(["--quiet", "--return", "--command", &line, "/dev/null"]).env("TERM", "xterm");
+        let mut terminal = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let (mut screen, mut said) = (BufReader::new(terminal.stdout.take().unwrap()), String::new());
+        while !said.contains("level=info") {
+            assert!(screen.read_line(&mut said).unwrap() > 0, "{said}");
+        }
+        let host = format!("waiting for {} for", mesh.nodes[SLOW].plan.name);
+        let is_seen = said.contains(&host) && said.contains("incomplete, so far:");
+        mesh.nodes[SLOW].signal("CONT");
+        screen.read_to_string(&mut said).unwrap();
+        assert!(terminal.wait().unwrap().success(), "{said}");
+        is_seen
+    });
 }
