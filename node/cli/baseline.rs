@@ -14,10 +14,10 @@ use logmesh_analysis::compare::{Choice, Measure, Outline, Reading};
 use logmesh_logql::label_of;
 
 use self::file::{Contents, Dialect, Wanted};
-use super::client::{Client, Target};
 use super::consent::user;
 use super::output::{counted, human_count, printable, stdout, table, warn};
 use super::period::Period;
+use super::place::Place;
 use super::query::ANSWER_TIMEOUT;
 use super::{Exit, Failure};
 
@@ -86,15 +86,6 @@ struct Save {
     place: Place,
 }
 
-#[derive(Debug, Args)]
-struct Place {
-    /// The tenant of the baselines
-    #[arg(long, env = "LOGMESH_TENANT")]
-    tenant: Option<String>,
-    #[command(flatten)]
-    target: Target,
-}
-
 impl Baseline {
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let text = match self.action {
@@ -133,8 +124,8 @@ impl Save {
         }
         parameters.retain(|(_, value)| !value.is_empty());
         let parameters: Vec<_> = parameters.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        let (client, user) = (self.place.client()?, user());
-        let answer = client.post(PATH, &parameters, &self.place.headers(user.as_deref()), body.as_bytes())?;
+        let (client, user) = (self.place.client(ANSWER_TIMEOUT)?, user());
+        let answer = client.post(PATH, &parameters, &headers(&self.place, user.as_deref()), body.as_bytes())?;
         let api::Saved { about: saved, outlines } =
             answer.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
         let groups =
@@ -146,15 +137,8 @@ impl Save {
     }
 }
 
-impl Place {
-    fn client(&self) -> Result<Client, Failure> {
-        Ok(self.target.client(ANSWER_TIMEOUT)?)
-    }
-
-    fn headers<'a>(&'a self, user: Option<&'a str>) -> Vec<(&'static str, &'a str)> {
-        let tenant = self.tenant.as_deref().map(|tenant| ("X-Scope-OrgID", tenant));
-        tenant.into_iter().chain(user.map(|user| (USER_HEADER, user))).collect()
-    }
+fn headers<'a>(place: &'a Place, user: Option<&'a str>) -> Vec<(&'static str, &'a str)> {
+    place.headers().into_iter().chain(user.map(|user| (USER_HEADER, user))).collect()
 }
 
 fn read(path: &Path, dialect: &Dialect, wanted: Wanted<'_>) -> Result<Contents, Failure> {
@@ -187,8 +171,8 @@ fn row(Outline { field, missing, reading }: &Outline) -> Vec<String> {
 }
 
 fn list(place: &Place, json: bool) -> Result<String, Failure> {
-    let client = place.client()?;
-    let answer = client.get(LIST_PATH, &[], &place.headers(None))?.accepted(&client)?;
+    let client = place.client(ANSWER_TIMEOUT)?;
+    let answer = client.get(LIST_PATH, &[], &place.headers())?.accepted(&client)?;
     let all: Vec<api::Baseline> = answer.json(&client)?;
     if json {
         return Ok(String::from_utf8_lossy(&answer.body).into_owned());
@@ -206,8 +190,8 @@ fn list(place: &Place, json: bool) -> Result<String, Failure> {
 }
 
 fn remove(place: &Place, name: &str, forever: bool) -> Result<String, Failure> {
-    let (client, user, flag) = (place.client()?, user(), forever.to_string());
-    let answer = client.delete(PATH, &[("name", name), ("forever", &flag)], &place.headers(user.as_deref()))?;
+    let (client, user, flag) = (place.client(ANSWER_TIMEOUT)?, user(), forever.to_string());
+    let answer = client.delete(PATH, &[("name", name), ("forever", &flag)], &headers(place, user.as_deref()))?;
     answer.accepted(&client).map_err(Failure::of_arguments)?;
     Ok(format!("removed the baseline {name}{}", if forever { "" } else { "; `logmesh undo` brings it back" }))
 }

@@ -13,9 +13,10 @@ use logmesh::api::dashboards::{self as api, LIST_PATH, PATH, Save, Saved, UNDO_P
 use ureq::http::StatusCode;
 
 use super::alerts::read_bytes;
-use super::client::{Answer, Client, Target};
+use super::client::{Answer, Client};
 use super::history::local_time;
 use super::output::{counted, printable, stderr, stdout, table};
+use super::place::Place;
 use super::{Exit, Failure};
 
 /// Manages dashboards.
@@ -128,15 +129,6 @@ struct One {
     place: Place,
 }
 
-#[derive(Debug, Args)]
-struct Place {
-    /// The tenant of the dashboards
-    #[arg(long, env = "LOGMESH_TENANT")]
-    tenant: Option<String>,
-    #[command(flatten)]
-    target: Target,
-}
-
 /// Sends requests for one tenant.
 struct Remote<'a> {
     client: Client,
@@ -160,7 +152,7 @@ impl Dashboard {
 }
 
 fn list(place: &Place, removed: bool, json: bool) -> Result<(), Failure> {
-    let all = place.connect()?.list(removed)?;
+    let all = connect(place)?.list(removed)?;
     if all.is_empty() && !json {
         let hint =
             "no dashboards; make one on the page, or with `logmesh dashboard apply` or `logmesh dashboard import`";
@@ -191,7 +183,7 @@ fn apply(files: &[PathBuf], dry_run: bool, place: &Place) -> Result<(), Failure>
             .iter()
             .try_for_each(|it| say(&format!("{}: {}, valid", it.name, counted(it.panels.len(), "panel"))));
     }
-    place.connect()?.save_all(dashboards, None)
+    connect(place)?.save_all(dashboards, None)
 }
 
 impl Import {
@@ -212,7 +204,7 @@ impl Import {
             return Ok(writeln!(stdout(), "{}", Vec::from_iter(dashboards.iter().map(file::to_yaml)).join("\n---\n"))?);
         }
         refuse_twins(&dashboards)?;
-        let remote = self.place.connect()?;
+        let remote = connect(&self.place)?;
         let known = if self.replace { Vec::new() } else { remote.list(false)? };
         if let Some(taken) = known.iter().find(|it| it.editable && dashboards.iter().any(|new| new.name == it.name)) {
             return Err(not_saved(&format!("there is a dashboard {:?} already; use --replace or --name", taken.name)));
@@ -256,7 +248,7 @@ fn undo(one: &One, to: Option<&str>) -> Result<(), Failure> {
 impl One {
     /// Returns the latest version. A removed dashboard counts only if no other has its name.
     fn find(&self) -> Result<(Remote<'_>, Saved), Failure> {
-        let (remote, name) = (self.place.connect()?, &self.name);
+        let (remote, name) = (connect(&self.place)?, &self.name);
         for removed in [false, true] {
             let mut found = remote.list(removed)?;
             found.retain(|one| one.id == *name || one.name == *name);
@@ -272,11 +264,8 @@ impl One {
     }
 }
 
-impl Place {
-    fn connect(&self) -> Result<Remote<'_>, Failure> {
-        let headers = Vec::from_iter(self.tenant.as_deref().map(|tenant| ("x-scope-orgid", tenant)));
-        Ok(Remote { client: self.target.client(ANSWER_TIMEOUT)?, headers })
-    }
+fn connect(place: &Place) -> Result<Remote<'_>, Failure> {
+    Ok(Remote { client: place.client(ANSWER_TIMEOUT)?, headers: place.headers() })
 }
 
 impl Remote<'_> {

@@ -7,8 +7,9 @@ use logmesh::api::fields::{LIST_PATH, PATH, SavedField};
 use logmesh_analysis::words::all_streams;
 use logmesh_logql::{Stage, parse_selector};
 
-use super::client::{Client, Target};
+use super::client::Client;
 use super::output::{printable, stdout, table};
+use super::place::Place;
 use super::query::ANSWER_TIMEOUT;
 use super::words::warn_unless_matching;
 use super::{Exit, Failure};
@@ -52,77 +53,62 @@ enum Action {
     },
 }
 
-#[derive(Debug, Args)]
-struct Place {
-    /// The tenant of the fields
-    #[arg(long, env = "LOGMESH_TENANT")]
-    tenant: Option<String>,
-    #[command(flatten)]
-    target: Target,
-}
-
 impl Field {
     /// Sends the request to one node, which informs the others.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         match self.action {
             Action::Save { name, selector, expression, place } => {
-                place.save(&[("name", &name), ("selector", &selector), ("expression", &expression)])
+                save(&place, &[("name", &name), ("selector", &selector), ("expression", &expression)])
             }
-            Action::List { json, place } => place.list(json),
-            Action::Remove { name, place } => place.remove(&name),
+            Action::List { json, place } => list(&place, json),
+            Action::Remove { name, place } => remove(&place, &name),
         }?;
         Ok(Exit::Done)
     }
 }
 
-impl Place {
-    fn save(&self, parameters: &[(&str, &str)]) -> Result<(), Failure> {
-        let client = self.target.client(ANSWER_TIMEOUT)?;
-        let answer = client.post(PATH, parameters, &self.headers(), &[])?.accepted(&client);
-        let SavedField { name, selector, expression, .. } = answer.map_err(Failure::of_arguments)?.json(&client)?;
-        writeln!(stdout(), "saved the field {name} for {}", printable(&selector))?;
-        let mut query = all_streams();
-        query
-            .selector
-            .matchers
-            .extend(parse_selector(&selector).iter().flat_map(|parsed| parsed.selector().matchers.clone()));
-        query.stages.push(Stage::Regexp(expression));
-        warn_unless_matching(&client, self.tenant.as_deref(), &format!("{query} | {name}!=\"\""), false);
-        Ok(())
-    }
+fn save(place: &Place, parameters: &[(&str, &str)]) -> Result<(), Failure> {
+    let client = place.client(ANSWER_TIMEOUT)?;
+    let answer = client.post(PATH, parameters, &place.headers(), &[])?.accepted(&client);
+    let SavedField { name, selector, expression, .. } = answer.map_err(Failure::of_arguments)?.json(&client)?;
+    writeln!(stdout(), "saved the field {name} for {}", printable(&selector))?;
+    let mut query = all_streams();
+    query
+        .selector
+        .matchers
+        .extend(parse_selector(&selector).iter().flat_map(|parsed| parsed.selector().matchers.clone()));
+    query.stages.push(Stage::Regexp(expression));
+    warn_unless_matching(&client, place.tenant.as_deref(), &format!("{query} | {name}!=\"\""), false);
+    Ok(())
+}
 
-    fn list(&self, as_json: bool) -> Result<(), Failure> {
-        let fields = self.fields(&self.target.client(ANSWER_TIMEOUT)?)?;
-        if as_json {
-            return Ok(writeln!(stdout(), "{}", serde_json::json!(fields))?);
-        }
-        let mut rows = vec![["ID", "NAME", "SELECTOR", "AUTHOR", "EXPRESSION"].map(str::to_owned).to_vec()];
-        for SavedField { id, name, selector, expression, author, .. } in fields {
-            let id = id.get(..ID_DIGITS).unwrap_or(&id);
-            rows.push([id, &name, &selector, author.as_deref().unwrap_or("-"), &expression].map(printable).to_vec());
-        }
-        Ok(write!(stdout(), "{}", table(&rows))?)
+fn list(place: &Place, as_json: bool) -> Result<(), Failure> {
+    let fields = saved(place, &place.client(ANSWER_TIMEOUT)?)?;
+    if as_json {
+        return Ok(writeln!(stdout(), "{}", serde_json::json!(fields))?);
     }
+    let mut rows = vec![["ID", "NAME", "SELECTOR", "AUTHOR", "EXPRESSION"].map(str::to_owned).to_vec()];
+    for SavedField { id, name, selector, expression, author, .. } in fields {
+        let id = id.get(..ID_DIGITS).unwrap_or(&id);
+        rows.push([id, &name, &selector, author.as_deref().unwrap_or("-"), &expression].map(printable).to_vec());
+    }
+    Ok(write!(stdout(), "{}", table(&rows))?)
+}
 
-    fn remove(&self, name: &str) -> Result<(), Failure> {
-        let client = self.target.client(ANSWER_TIMEOUT)?;
-        let mut fields = self.fields(&client)?;
-        fields.retain(|field| field.name == name || (name.len() >= ID_DIGITS && field.id.starts_with(name)));
-        let [field] = &fields[..] else {
-            let count = if fields.is_empty() { "no saved field is" } else { "several saved fields are" };
-            return Err(Failure::NotDone(format!("{count} named {name:?}; `logmesh field list` shows the ids")));
-        };
-        client.delete(PATH, &[("id", &field.id)], &self.headers())?.accepted(&client)?;
-        Ok(writeln!(stdout(), "removed the field {} for {}", field.name, printable(&field.selector))?)
-    }
+fn remove(place: &Place, name: &str) -> Result<(), Failure> {
+    let client = place.client(ANSWER_TIMEOUT)?;
+    let mut fields = saved(place, &client)?;
+    fields.retain(|field| field.name == name || (name.len() >= ID_DIGITS && field.id.starts_with(name)));
+    let [field] = &fields[..] else {
+        let count = if fields.is_empty() { "no saved field is" } else { "several saved fields are" };
+        return Err(Failure::NotDone(format!("{count} named {name:?}; `logmesh field list` shows the ids")));
+    };
+    client.delete(PATH, &[("id", &field.id)], &place.headers())?.accepted(&client)?;
+    Ok(writeln!(stdout(), "removed the field {} for {}", field.name, printable(&field.selector))?)
+}
 
-    fn fields(&self, client: &Client) -> Result<Vec<SavedField>, Failure> {
-        Ok(client.get(LIST_PATH, &[], &self.headers())?.accepted(client)?.json(client)?)
-    }
-
-    fn headers(&self) -> Vec<(&str, &str)> {
-        Vec::from_iter(self.tenant.as_deref().map(|tenant| ("x-scope-orgid", tenant)))
-    }
+fn saved(place: &Place, client: &Client) -> Result<Vec<SavedField>, Failure> {
+    Ok(client.get(LIST_PATH, &[], &place.headers())?.accepted(client)?.json(client)?)
 }
 
 /// The length of an id in the list.

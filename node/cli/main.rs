@@ -48,6 +48,7 @@ mod node_names;
 mod output;
 mod period;
 mod pieces;
+mod place;
 mod push;
 mod query;
 mod restore;

@@ -3,7 +3,6 @@
 use std::io::Write;
 use std::time::Duration;
 
-use clap::Args;
 use logmesh::api::alerts::groups::{GROUPS_PATH, GroupSpec};
 use logmesh::api::alerts::receivers::{DELIVERY_PATH, Delivery, Recipients};
 use logmesh::api::alerts::states::{GroupStatus, Groups, RULES_PATH};
@@ -11,18 +10,9 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 use crate::Failure;
-use crate::client::{Answer, Client, Target};
+use crate::client::{Answer, Client};
 use crate::output::{printable, stdout, warn};
-
-/// The flags that select rules.
-#[derive(Debug, Args)]
-pub(super) struct Place {
-    /// The tenant of the rules
-    #[arg(long, env = "LOGMESH_TENANT")]
-    pub(super) tenant: Option<String>,
-    #[command(flatten)]
-    target: Target,
-}
+pub(super) use crate::place::Place;
 
 /// Sends requests for one tenant.
 pub(super) struct Ruler {
@@ -37,7 +27,7 @@ impl Place {
 
     /// Like [`Place::connect`], for answers that can take `timeout`.
     pub(super) fn connect_for(&self, timeout: Duration) -> Result<Ruler, Failure> {
-        Ok(Ruler { client: self.target.client(timeout)?, tenant: self.tenant.clone() })
+        Ok(Ruler { client: self.client(timeout)?, tenant: self.tenant.clone() })
     }
 }
 

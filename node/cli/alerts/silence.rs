@@ -1,7 +1,6 @@
 //! `logmesh alerts silence`: adds, lists and removes silences.
 
 use std::io::Write;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
@@ -9,8 +8,7 @@ use logmesh::api::alerts::receivers::{DELIVERY_PATH, Delivery, Kind};
 use logmesh::api::alerts::silences::{self, NewSilence, PATH};
 use logmesh_logql::parse_selector;
 
-use super::place::Ruler;
-use crate::client::{Client, Target};
+use super::place::{Place, Ruler};
 use crate::output::{printable, stdout, table, warn};
 use crate::{Exit, Failure};
 
@@ -55,21 +53,12 @@ struct Remove {
     place: Place,
 }
 
-#[derive(Debug, Args)]
-struct Place {
-    /// The tenant of the alerts
-    #[arg(long, env = "LOGMESH_TENANT")]
-    tenant: Option<String>,
-    #[command(flatten)]
-    target: Target,
-}
-
 impl Silence {
     /// Sends the request to one node, which informs the others.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         match self.action {
             Action::Add(add) => add.run(),
-            Action::List(place) => place.list(),
+            Action::List(place) => list(place),
             Action::Remove(remove) => remove.run(),
         }
     }
@@ -77,23 +66,24 @@ impl Silence {
 
 impl Add {
     fn run(self) -> Result<Exit, Failure> {
-        let (client, headers) = self.place.connect()?;
+        let ruler = self.place.connect()?;
+        let (client, headers) = (&ruler.client, ruler.headers());
         let new =
             NewSilence { matchers: self.matchers, duration: self.duration, comment: self.comment.unwrap_or_default() };
         let body = serde_json::to_vec(&new).expect("plain fields can be written as JSON");
-        let answer = client.post(PATH, &[], &headers, &body)?.accepted(&client).map_err(Failure::of_arguments)?;
-        let silences::Silence { id, matchers, until, .. } = answer.json(&client)?;
+        let answer = client.post(PATH, &[], &headers, &body)?.accepted(client).map_err(Failure::of_arguments)?;
+        let silences::Silence { id, matchers, until, .. } = answer.json(client)?;
         let said = format!("silence {id} covers {matchers} until {}", show_time(&until));
         writeln!(stdout(), "{}", printable(&said))?;
         // The silence is in force even if this fails, as it does for a token that cannot read.
-        let delivery = client.get(DELIVERY_PATH, &[], &headers).and_then(|answer| answer.json::<Delivery>(&client));
+        let delivery = client.get(DELIVERY_PATH, &[], &headers).and_then(|answer| answer.json::<Delivery>(client));
         for receiver in delivery.unwrap_or_default().receivers.iter().filter(|one| one.kind == Kind::Alertmanager) {
             warn(&format!(
                 "the Alertmanager {} still gets these alerts; use its own silences",
                 printable(&receiver.name)
             ));
         }
-        if let Some(name) = unknown_rule(&Ruler { client, tenant: self.place.tenant }, &matchers) {
+        if let Some(name) = unknown_rule(&ruler, &matchers) {
             warn(&format!("no rule is named {}; `logmesh alerts` lists the rules", printable(&name)));
         }
         Ok(Exit::Done)
@@ -110,39 +100,30 @@ fn unknown_rule(ruler: &Ruler, matchers: &str) -> Option<String> {
 
 impl Remove {
     fn run(self) -> Result<Exit, Failure> {
-        let (client, headers) = self.place.connect()?;
-        client.delete(PATH, &[("id", &self.id)], &headers)?.accepted(&client)?;
+        let ruler = self.place.connect()?;
+        let (client, headers) = (&ruler.client, ruler.headers());
+        client.delete(PATH, &[("id", &self.id)], &headers)?.accepted(client)?;
         writeln!(stdout(), "silence {} has ended", printable(&self.id))?;
         Ok(Exit::Done)
     }
 }
 
-type Headers<'a> = Vec<(&'static str, &'a str)>;
-
-impl Place {
-    fn connect(&self) -> Result<(Client, Headers<'_>), Failure> {
-        let headers = self.tenant.iter().map(|tenant| ("x-scope-orgid", tenant.as_str())).collect();
-        Ok((self.target.client(ANSWER_TIMEOUT)?, headers))
+fn list(place: Place) -> Result<Exit, Failure> {
+    let ruler = place.connect()?;
+    let all: Vec<silences::Silence> = ruler.get(PATH, &[])?.json(&ruler.client)?;
+    let mut rows = vec![["ID", "TENANT", "MATCH", "UNTIL", "AUTHOR", "COMMENT"].map(str::to_owned).to_vec()];
+    for silences::Silence { id, tenant, matchers, until, author, comment, .. } in all {
+        let cells = [id, tenant, matchers, show_time(&until), author.unwrap_or("-".to_owned()), comment];
+        rows.push(cells.iter().map(|cell| printable(cell)).collect());
     }
-
-    fn list(&self) -> Result<Exit, Failure> {
-        let (client, headers) = self.connect()?;
-        let all: Vec<silences::Silence> = client.get(PATH, &[], &headers)?.accepted(&client)?.json(&client)?;
-        let mut rows = vec![["ID", "TENANT", "MATCH", "UNTIL", "AUTHOR", "COMMENT"].map(str::to_owned).to_vec()];
-        for silences::Silence { id, tenant, matchers, until, author, comment, .. } in all {
-            let cells = [id, tenant, matchers, show_time(&until), author.unwrap_or("-".to_owned()), comment];
-            rows.push(cells.iter().map(|cell| printable(cell)).collect());
-        }
-        write!(stdout(), "{}", table(&rows))?;
-        Ok(Exit::Done)
-    }
+    write!(stdout(), "{}", table(&rows))?;
+    Ok(Exit::Done)
 }
 
 fn show_time(text: &str) -> String {
     text.parse::<Timestamp>().map_or(text.to_owned(), |time| time.strftime("%F %T UTC").to_string())
 }
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
 const EXAMPLES: &str = "\
 Examples:
   logmesh alerts silence add HighErrors --for 1h --comment 'known, a fix is on its way'
