@@ -88,7 +88,7 @@ fn a_harmful_change_asks_only_in_a_terminal() {
         ("rules add b --drop --regex b --yes", "", false, true),
         ("rules remove b", "", false, true),
         ("limits set line_bytes_max 10", "no\n", true, false),
-        ("limits set line_bytes_max 300KiB", "", false, true),
+        ("limits set line_bytes_max 1100KiB", "", false, true),
         ("limits unset line_bytes_max", "n\n", true, false),
         ("set mesh.retention 2d", "n\n", true, false),
         ("set mesh.retention 40d", "", false, true),

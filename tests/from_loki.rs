@@ -131,10 +131,12 @@ fn tenants_and_credentials_reach_loki_and_stay_out_of_messages() {
 fn entries_that_the_mesh_would_lose_stop_the_import_with_a_remedy() {
     let _turn = Weight::Light.turn();
     let (mesh, now) = (Mesh::start(1, &[]), now_nanos() as i64);
-    let entries =
-        vec![entry(now - 40 * 24 * HOUR, "app=web", "old", ""), entry(now - HOUR, "app=web", &"x".repeat(300_000), "")];
+    let entries = vec![
+        entry(now - 40 * 24 * HOUR, "app=web", "old", ""),
+        entry(now - HOUR, "app=web", &"x".repeat(1_100_000), ""),
+    ];
     let loki = Loki::start(entries.clone());
-    for (problem, count) in [("keeps logs for 30d", 0), ("limits.line_bytes_max is 256KiB", 1)] {
+    for (problem, count) in [("keeps logs for 30d", 0), ("limits.line_bytes_max is 1MiB", 1)] {
         let (code, said) = run(&mut import(&mesh, &loki.url(), "--since 45d"));
         assert!(code == 1 && said.contains(problem), "{said}");
         assert_eq!(stored(&mesh, "default"), entries[..count]);

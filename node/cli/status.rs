@@ -4,6 +4,7 @@ mod alerts;
 pub(super) mod archive;
 mod balance;
 mod collect;
+mod cuts;
 mod forwarders;
 mod jobs;
 mod problems;
@@ -107,6 +108,7 @@ fn show(mesh: &Mesh, paint: Paint) -> String {
     text.push_str(&rules::show(mesh));
     text.push_str(&alerts::show(&mesh.alerts));
     text.extend(mesh.doubtful_times.iter().map(|times| times::show(times, paint)));
+    text.extend(mesh.cut_records.iter().map(|cuts| cuts::show(cuts, paint)));
     text.extend(mesh.collect.iter().map(collect::show));
     text
 }

@@ -260,7 +260,7 @@ impl Intake {
     fn limits(tenant: &Tenant, classifier: &Classifier) -> Limits {
         let limits = &tenant.values.config.limits;
         let past_max = limits.past_max.min(classifier.longest());
-        Limits { past_max, ..limits.clone() }
+        Limits { past_max, ..limits.clone() }.within_batch()
     }
 
     /// Stores accepted records and returns the number of durable copies. The memory reserved for the records is

@@ -83,7 +83,9 @@ fn a_sender_without_a_certificate_is_refused() {
 fn connections_and_messages_are_limited() {
     let _turn = Weight::Light.turn();
     let (_directory, node, address) = start(&["syslog+tcp"], |plan| {
-        plan.set("LOGMESH_LISTEN_CONNECTIONS_MAX", "1").set("LOGMESH_LISTEN_MESSAGE_BYTES_MAX", "1MiB")
+        plan.set("LOGMESH_LISTEN_CONNECTIONS_MAX", "1")
+            .set("LOGMESH_LISTEN_MESSAGE_BYTES_MAX", "1MiB")
+            .set("LOGMESH_LIMITS_LINE_BYTES_MAX", "256KiB")
     });
     let idle = connect(address);
     send_and_wait(address, b"one too many\n");

@@ -54,6 +54,8 @@ pub struct Status {
     pub collect: Option<logmesh_collect::Status>,
     /// The received records whose times may be wrong, since the start of the node.
     pub doubtful_times: Vec<DoubtfulTimes>,
+    /// The received records that were cut at a limit, since the start of the node.
+    pub cut_records: Vec<CutRecords>,
     /// What decides when records expire.
     pub expiry: Expiry,
     /// The retention classes whose disk budgets this node exceeds by much.
@@ -182,6 +184,20 @@ pub struct DoubtfulTimes {
     pub cause: String,
     /// The setting that removes the doubt. `None` if only the sender can.
     pub setting: Option<String>,
+    /// Number of records.
+    pub records: u64,
+    /// The time since the last of them arrived.
+    pub last_seconds_ago: f64,
+}
+
+/// The records of one protocol whose line or metadata was cut.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(default)]
+pub struct CutRecords {
+    /// The protocol, as metrics name it.
+    pub protocol: String,
+    /// The settings that the records have exceeded. Empty if they only had too many or too deeply nested values.
+    pub limits: Vec<String>,
     /// Number of records.
     pub records: u64,
     /// The time since the last of them arrived.

@@ -1,5 +1,6 @@
 //! Counts the records of a request that were changed to fit the limits.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// The accepted records that were cut, or whose labels or time were changed.
@@ -7,6 +8,10 @@ use std::fmt;
 pub struct Adapted {
     /// Number of such records.
     pub count: u64,
+    /// Number of those whose line or metadata was cut.
+    pub cut: u64,
+    /// The settings that the cut records have exceeded.
+    pub cut_by: BTreeSet<&'static str>,
     /// The first reason for each limit, and the first one that concerns no limit. Reasons quote no values.
     reasons: Vec<(Option<&'static str>, String)>,
 }

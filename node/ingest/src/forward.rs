@@ -16,9 +16,9 @@ pub use self::pieces::Pieces;
 use self::pieces::{OpenLine, Piece};
 use crate::accepted::Accepted;
 use crate::body::{BodyError, decompress, shortened};
+use crate::cut::cut_plain;
 use crate::entries::{Arrival, Entries, Entry};
 use crate::limits::Limits;
-use crate::metadata::prefix;
 use crate::msgpack::{Reader, Token};
 use crate::timestamps::read_value;
 use crate::wire::text;
@@ -177,7 +177,11 @@ impl Decoder<'_> {
             self.entries.rejected().add(|| "an event is not an array of a time and a record".to_owned());
             return Ok(());
         };
-        entry.field(self.arrival.limits, "fluent_group", prefix(group, self.arrival.limits.metadata_bytes_max + 1));
+        entry.field(
+            self.arrival.limits,
+            "fluent_group",
+            &cut_plain(group, 2 * self.arrival.limits.metadata_bytes_max + 1),
+        );
         self.entries.push_adapted(entry)
     }
 }

@@ -146,7 +146,7 @@ mod tests {
     fn without_stamps_records_arrive_as_they_were_stored() {
         let names = Vec::from_iter((0..15).map(|at| format!("l{at}")));
         let many = Vec::from_iter(names.iter().map(|name| (name.as_str(), "v")));
-        let long = "x".repeat(300_000);
+        let long = "x".repeat(1_100_000);
         for labels in [&[("app", "a")][..], &[("level", "warn")], &[("detected_level", "info")], &many] {
             for metadata in
                 [&[][..], &[("detected_level", "debug")], &[("detected_level", "loud")], &[("a", "b"), ("a", "c")]]

@@ -61,6 +61,11 @@ impl<'a> Json<'a> {
         self.step(first, b']', "\",\" or \"]\"")
     }
 
+    /// Like [`Json::next_element`], for an array or an object that ends with `close`.
+    pub(crate) fn next_element_until(&mut self, first: &mut bool, close: u8) -> Result<bool, JsonError> {
+        self.step(first, close, "a comma or a bracket")
+    }
+
     /// Consumes the next key of an object, whose `{` the caller has consumed. At the end, consumes the `}` and returns
     /// `None`.
     #[inline]

@@ -13,6 +13,7 @@ mod adapted;
 mod body;
 pub mod cloudevents;
 mod collector;
+mod cut;
 pub mod elasticsearch;
 mod entries;
 pub mod forward;

@@ -1,4 +1,5 @@
-//! Limits for a single request. All are settings. Where Loki 3 has the same limit, its default is used.
+//! Limits for a single request. All are settings. Where Loki 3 has the same limit, its default is used, except
+//! that lines and metadata have space for the prompts of language models.
 
 use std::time::Duration;
 
@@ -74,8 +75,31 @@ impl Limits {
         if self.chunk_bytes_max > BATCH_BYTES_MAX / 2 {
             return Err(LimitsError::Chunk(self.chunk_bytes_max));
         }
-        let record = self.record_bytes_max();
+        let record = self.least().record_bytes_max();
         if record > BATCH_BYTES_MAX / 2 { Err(LimitsError::Record(record)) } else { Ok(()) }
+    }
+
+    /// Returns the limits with Loki's defaults in place of the greater ones for lines and metadata. These yield to other
+    /// settings, so that the configurations of earlier releases stay valid.
+    pub fn least(&self) -> Self {
+        let least = |bytes, default, least| if bytes == default { least } else { bytes };
+        Self {
+            line_bytes_max: least(self.line_bytes_max, LINE_BYTES, 256 << 10),
+            metadata_bytes_max: least(self.metadata_bytes_max, METADATA_BYTES, 64 << 10),
+            ..self.clone()
+        }
+    }
+
+    /// Lowers the defaults for metadata and then for lines as far as a record needs to fit into a batch.
+    pub fn within_batch(mut self) -> Self {
+        let excess = |limits: &Self| limits.record_bytes_max().saturating_sub(BATCH_BYTES_MAX / 2);
+        if excess(&self) > 0 {
+            let least = self.least();
+            self.metadata_bytes_max =
+                self.metadata_bytes_max.saturating_sub(excess(&self)).max(least.metadata_bytes_max);
+            self.line_bytes_max = self.line_bytes_max.saturating_sub(excess(&self)).max(least.line_bytes_max);
+        }
+        self
     }
 
     /// Checks the total bytes of a request's chunks.
@@ -104,11 +128,11 @@ impl Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            line_bytes_max: 256 << 10,
+            line_bytes_max: LINE_BYTES,
             label_names_max: 15,
             label_name_bytes_max: 1024,
             label_value_bytes_max: 2048,
-            metadata_bytes_max: 64 << 10,
+            metadata_bytes_max: METADATA_BYTES,
             metadata_entries_max: 128,
             detect_levels: true,
             discover_service_name: SERVICE_LABELS.map(str::to_owned).to_vec(),
@@ -141,6 +165,11 @@ pub enum LimitsError {
     Record(usize),
 }
 
+/// Default maximum size of a line.
+const LINE_BYTES: usize = 1 << 20;
+/// Default maximum size of the metadata of a record. A value of 1 MiB fits next to others.
+const METADATA_BYTES: usize = 2 << 20;
+
 /// The labels that Loki checks for the name of a service, in this order (Loki documentation, "Understand labels").
 const SERVICE_LABELS: [&str; 10] = [
     "service",
@@ -166,6 +195,18 @@ mod tests {
     #[test]
     fn the_defaults_are_valid() {
         assert_eq!(Limits::default().check(), Ok(()));
+    }
+
+    #[test]
+    fn the_defaults_yield_to_other_settings() {
+        let defaults = Limits::default;
+        assert_eq!(defaults().within_batch(), defaults());
+        for limits in [
+            Limits { line_bytes_max: 3900 << 10, ..defaults() },
+            Limits { label_value_bytes_max: 64 << 10, label_names_max: 50, ..defaults() },
+        ] {
+            assert_eq!((limits.check(), limits.within_batch().record_bytes_max()), (Ok(()), BATCH_BYTES_MAX / 2));
+        }
     }
 
     #[test]

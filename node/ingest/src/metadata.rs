@@ -7,6 +7,7 @@ use logmesh_base::record::{Labels, metadata_pairs, put_metadata};
 
 pub(crate) use self::names::{Field, make_distinct, sanitised};
 use crate::collector::RecordError;
+use crate::cut::cut;
 use crate::labels::is_name;
 use crate::level::{DETECTED_LEVEL, Level};
 use crate::limits::Limits;
@@ -105,8 +106,9 @@ impl Metadata {
         });
         if !self.is_full() {
             let is_large = self.text_bytes / LONG_VALUES_MAX > self.bytes_max;
-            let value = prefix(value, if is_large { SURPLUS_TEXT_BYTES_MAX } else { self.bytes_max + 1 });
-            self.append(prefix(name, SURPLUS_TEXT_BYTES_MAX), value, slot);
+            // With twice the limit, the final cut removes the mark of this one.
+            let value = cut(value, if is_large { SURPLUS_TEXT_BYTES_MAX } else { 2 * self.bytes_max + 1 });
+            self.append(prefix(name, SURPLUS_TEXT_BYTES_MAX), &value, slot);
         }
     }
 
@@ -274,7 +276,7 @@ impl Metadata {
 }
 
 /// Returns the longest beginning of `text` that has at most `bytes_max`.
-pub(crate) fn prefix(text: &str, bytes_max: usize) -> &str {
+fn prefix(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }
 
@@ -294,9 +296,9 @@ pub(crate) const TRUNCATED: (&str, &str) = ("truncated", "true");
 pub(crate) const SURPLUS_ENTRIES_MAX: usize = 4096;
 /// Maximum bytes of a flattened name to which further keys are appended. An object with a longer name stays JSON text.
 pub(crate) const PATH_BYTES_MAX: usize = 1024;
-/// Maximum bytes of a name beyond the limits, and of a value after the first [`LONG_VALUES_MAX`] long ones.
+/// Maximum bytes of a name beyond the limits, and of a value beyond [`LONG_VALUES_MAX`].
 const SURPLUS_TEXT_BYTES_MAX: usize = 1024;
-/// Maximum values that are kept at the length of the whole limit until the metadata is fitted.
+/// Multiple of the limit up to which long values are kept until the metadata is fitted.
 const LONG_VALUES_MAX: usize = 8;
 /// The suffix that queries add to metadata with the name of a label.
 pub(crate) const EXTRACTED: &str = "_extracted";

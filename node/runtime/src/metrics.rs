@@ -4,6 +4,7 @@ mod archive;
 mod auth;
 mod cache;
 mod collection;
+mod cuts;
 mod doubts;
 mod health;
 mod jobs;
@@ -29,6 +30,7 @@ use tracing::{info, warn};
 use self::archive::ArchiveMetrics;
 use self::auth::AuthMetrics;
 pub use self::cache::CacheMetrics;
+use self::cuts::CutCounters;
 use self::doubts::DoubtCounters;
 use self::health::Health;
 use self::latencies::Latencies;
@@ -48,6 +50,7 @@ pub struct Metrics {
     pub receivers: receivers::ReceiverMetrics,
     pub retention: RetentionMetrics,
     pub archive: ArchiveMetrics,
+    pub cuts: CutCounters,
     pub doubts: DoubtCounters,
     pub health: Health,
     pub listeners: Listeners,
@@ -138,6 +141,7 @@ impl Metrics {
             receivers: receivers::ReceiverMetrics::register(&mut registry),
             retention: RetentionMetrics::register(&mut registry),
             archive: ArchiveMetrics::register(&mut registry),
+            cuts: CutCounters::register(&mut registry),
             doubts: DoubtCounters::register(&mut registry),
             health: Health::register(&mut registry),
             listeners: Listeners::register(&mut registry),
@@ -318,6 +322,7 @@ impl Metrics {
         self.lines_bytes.get_or_create(&key).inc_by(accepted.lines_bytes);
         self.rejected_records.get_or_create(&key).inc_by(accepted.rejected.count);
         self.adapted_records.get_or_create(&key).inc_by(accepted.adapted.count);
+        self.cuts.add(protocol, &accepted.adapted);
         self.doubts.add(protocol, &accepted.doubts);
         self.all_records.inc_by(accepted.record_count);
         self.all_lines_bytes.inc_by(accepted.lines_bytes);

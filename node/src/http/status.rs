@@ -4,8 +4,8 @@ use logmesh_alerts::silences;
 use logmesh_api::archive::Archive;
 use logmesh_api::hosts::Forwarding;
 use logmesh_api::status::{
-    Balance, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, NodeState, RefusedPeer, Repair, Segment,
-    SegmentTotals, ShorterRetention, Status, Store,
+    Balance, CutRecords, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, NodeState, RefusedPeer, Repair,
+    Segment, SegmentTotals, ShorterRetention, Status, Store,
 };
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{BalanceStatus, ClockStatus, RepairStatus, Replica, RetentionStatus, SegmentStatus};
@@ -74,6 +74,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         alerts: receivers::delivery_of(app, |tenant| grant.covers(tenant)),
         collect: collection(app, grant),
         doubtful_times: doubtful_times(app),
+        cut_records: cut_records(app),
         expiry,
         exceeded_budgets: exceeded.map(retention::show).collect(),
         archive: archive_for(app, grant).await,
@@ -111,7 +112,7 @@ fn without_volume(mut status: Status) -> Status {
     (status.repair.batches_received, status.repair.bytes_received) = (0, 0);
     status.members.iter_mut().for_each(|member| member.usage = None);
     status.exceeded_budgets.iter_mut().for_each(|class| (class.used_bytes, class.pending) = (0, None));
-    Status { restricted: true, store: Store::default(), doubtful_times: Vec::new(), ..status }
+    Status { restricted: true, store: Store::default(), doubtful_times: Vec::new(), cut_records: Vec::new(), ..status }
 }
 
 /// Returns the state of the archive. Only admins learn where it is, which its errors also say.
@@ -165,6 +166,16 @@ fn doubtful_times(app: &App) -> Vec<DoubtfulTimes> {
         setting: setting_against(protocol, doubt).map(str::to_owned),
         records: seen.records,
         last_seconds_ago: seen.last.elapsed().as_secs_f64(),
+    });
+    rows.collect()
+}
+
+fn cut_records(app: &App) -> Vec<CutRecords> {
+    let rows = app.metrics.cuts.seen().into_iter().map(|(protocol, cuts)| CutRecords {
+        protocol: protocol.to_owned(),
+        limits: cuts.limits.into_iter().map(str::to_owned).collect(),
+        records: cuts.records,
+        last_seconds_ago: cuts.last.elapsed().as_secs_f64(),
     });
     rows.collect()
 }

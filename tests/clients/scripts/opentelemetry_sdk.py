@@ -18,7 +18,7 @@ logger.addHandler(LoggingHandler(logger_provider=provider))
 for number in range(50):
     logger.info("order %d was shipped", number, extra={"order": f"o-{number}"})
 try:
-    raise ValueError("x" * 72_000)
+    raise ValueError("x" * 2_200_000)
 except ValueError:
     logger.exception("payment failed")
 provider.shutdown()

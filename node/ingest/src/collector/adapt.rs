@@ -9,9 +9,10 @@ use logmesh_base::time::Timestamp;
 
 use super::{RecordCollector, RecordError, Stream, StreamAt};
 use crate::body::{BodyError, shortened};
+use crate::cut::cut;
 use crate::labels::{self, LabelError, SERVICE_NAME, UNKNOWN_SERVICE, with_service_name};
 use crate::limits::Limits;
-use crate::metadata::{Field, Metadata, TRUNCATED, make_distinct, prefix, sanitised};
+use crate::metadata::{Field, Metadata, TRUNCATED, make_distinct, sanitised};
 use crate::wire::text;
 
 /// Selects the records outside the time limits that get the time of their arrival. The others are rejected.
@@ -104,11 +105,10 @@ impl<'a> RecordCollector<'a> {
         if !errors.is_empty() {
             metadata = metadata.marked(TRUNCATED);
         }
-        if let Some(error) = untimely {
+        if untimely.is_some() {
             let sent = jiff::Timestamp::from_nanosecond(timestamp.into()).unwrap_or_default();
             metadata = metadata.marked(("original_timestamp", &sent.to_string()));
             timestamp = self.time_of_arrival();
-            errors.push(error);
         }
         if self.may_clash(stream, &metadata)
             && let Stream::Good { labels, .. } = &self.streams[stream.0]
@@ -116,9 +116,9 @@ impl<'a> RecordCollector<'a> {
             metadata = metadata.beside(&Labels::from_bytes(labels).unwrap_or_default());
         }
         let stored_before = self.accepted.record_count;
-        self.write(stream, timestamp, &metadata, prefix(line, max))?;
+        self.write(stream, timestamp, &metadata, &cut(line, max))?;
         if self.accepted.record_count > stored_before {
-            self.count_adapted(stream, &errors);
+            self.count_adapted(stream, &errors, untimely.as_ref());
         }
         Ok(())
     }
@@ -138,15 +138,17 @@ impl<'a> RecordCollector<'a> {
         }
     }
 
-    fn count_adapted(&mut self, stream: StreamAt, errors: &[RecordError]) {
+    fn count_adapted(&mut self, stream: StreamAt, cuts: &[RecordError], untimely: Option<&RecordError>) {
         let (adapted, limits) = (&mut self.accepted.adapted, &mut self.accepted.rejected.limits);
         let moved = self.moved.get(&stream);
-        adapted.count += u64::from(moved.is_some() || !errors.is_empty());
+        adapted.count += u64::from(moved.is_some() || !cuts.is_empty() || untimely.is_some());
+        adapted.cut += u64::from(!cuts.is_empty());
+        adapted.cut_by.extend(cuts.iter().filter_map(RecordError::limit));
         if let Some(Moved { error, .. }) = moved {
             adapted.explain(error.limit(), || format!("in a stream, {}", shortened(&error.to_string())));
             limits.extend(error.limit());
         }
-        for error in errors {
+        for error in cuts.iter().chain(untimely) {
             adapted.explain(error.limit(), || error.to_string());
             limits.extend(error.limit());
         }

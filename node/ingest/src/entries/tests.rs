@@ -33,7 +33,7 @@ fn forward(arrival: Arrival<'_>, input: &[u8], message_bytes_max: usize) -> Resu
 }
 
 fn with_arrival<T>(decode: impl FnOnce(Arrival<'_>) -> T) -> T {
-    let limits = Limits { line_bytes_max: 99, metadata_entries_max: 9, ..plain_limits() };
+    let limits = Limits { line_bytes_max: 99, metadata_entries_max: 9, metadata_bytes_max: 64 << 10, ..plain_limits() };
     decode(Arrival { limits: &limits, now: NOW, order: &Order::default() })
 }
 

@@ -1,14 +1,16 @@
 //! Reduces the fields of a record to the limits of metadata, and loses as little as possible.
 
 use super::Field;
+use crate::cut::{common_length, cut};
 
 /// Joins surplus fields into one, and then cuts the longest values to a common length.
 pub(super) fn shrink(fields: &mut Vec<Field<'_>>, entries_max: usize, bytes_max: usize) {
     join_surplus(fields, entries_max, bytes_max);
     let names_bytes: usize = fields.iter().map(|field| field.name.len()).sum();
-    let value_bytes_max = common_length(fields, bytes_max - names_bytes);
+    let value_bytes_max =
+        common_length(fields.iter().map(|field| field.value.len()).collect(), bytes_max - names_bytes);
     for field in fields.iter_mut().filter(|field| field.value.len() > value_bytes_max) {
-        field.value = field.value[..field.value.floor_char_boundary(value_bytes_max)].to_owned().into();
+        field.value = cut(&field.value, value_bytes_max).into_owned().into();
     }
 }
 
@@ -31,20 +33,6 @@ fn join_surplus(fields: &mut Vec<Field<'_>>, entries_max: usize, bytes_max: usiz
     if !surplus.is_empty() && kept < entries_max && names_bytes + SURPLUS.len() <= bytes_max {
         fields.push(Field { name: SURPLUS.into(), sent_as: SURPLUS, is_own: true, value: surplus.join("\n").into() });
     }
-}
-
-/// Returns the greatest length to which the values can be cut so that they have at most `bytes` together.
-fn common_length(fields: &[Field<'_>], mut bytes: usize) -> usize {
-    let mut lengths: Vec<usize> = fields.iter().map(|field| field.value.len()).collect();
-    lengths.sort_unstable();
-    for (at, length) in lengths.iter().enumerate() {
-        let share = bytes / (lengths.len() - at);
-        if *length > share {
-            return share;
-        }
-        bytes -= length;
-    }
-    usize::MAX
 }
 
 /// The entry with the fields that have no entry of their own.

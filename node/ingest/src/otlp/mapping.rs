@@ -23,6 +23,8 @@ pub(super) struct Mapping<'a> {
     order: Order,
     metadata: Metadata,
     text_bytes_max: usize,
+    /// Total size of the shared metadata that scopes and records have copied. Rejected records copy it, too.
+    copied_bytes: usize,
 }
 
 /// The stream and metadata that all records of a resource, or of a scope within it, share.
@@ -41,6 +43,7 @@ impl<'a> Mapping<'a> {
             order: Order::default(),
             metadata: Metadata::new(limits),
             text_bytes_max: limits.line_bytes_max.max(limits.metadata_bytes_max),
+            copied_bytes: 0,
         }
     }
 
@@ -68,6 +71,10 @@ impl<'a> Mapping<'a> {
 
     /// Adds the fields of a scope to those of its `resource`.
     pub(super) fn scope(&mut self, resource: &Origin, scope: &Scope<'_>, error: Option<RecordError>) -> Origin {
+        if self.count_copy(resource).is_err() {
+            // The next record fails the request.
+            return Origin { shared: Metadata::new(self.collector.limits()), ..*resource };
+        }
         let (mut shared, mut own) = (resource.shared.clone(), Metadata::new(self.collector.limits()));
         for (name, value) in [("scope_name", &scope.name), ("scope_version", &scope.version)] {
             if !value.is_empty() {
@@ -89,6 +96,7 @@ impl<'a> Mapping<'a> {
         record: &LogRecord<'_>,
         error: Option<RecordError>,
     ) -> Result<(), BodyError> {
+        self.count_copy(origin)?;
         self.gather(origin, record);
         error.into_iter().for_each(|error| self.metadata.note_excess(error));
         let timestamp = [record.time_unix_nano, record.observed_time_unix_nano].into_iter().find(|time| *time != 0);
@@ -106,6 +114,11 @@ impl<'a> Mapping<'a> {
             }
         };
         self.collector.push(origin.stream, timestamp, &self.metadata, &line)
+    }
+
+    fn count_copy(&mut self, origin: &Origin) -> Result<(), BodyError> {
+        self.copied_bytes = self.copied_bytes.saturating_add(origin.shared.bytes().len());
+        self.collector.limits().check_chunks(self.copied_bytes)
     }
 
     /// Collects the metadata of a record: its own fields, its attributes, and the shared entries of its `origin`. If a

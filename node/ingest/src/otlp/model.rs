@@ -88,5 +88,5 @@ impl Bounds {
 pub(super) const DEPTH_MAX: usize = 32;
 
 /// Maximum number of entries and values in one record, scope or resource. This limit is a guess: metadata has at most
-/// 128 entries, and even a large body has only a few thousand.
-pub(super) const VALUES_MAX: usize = 16_384;
+/// 128 entries, and a conversation of 1 MiB in short messages has about 100,000 values.
+pub(super) const VALUES_MAX: usize = 131_072;

@@ -6,6 +6,7 @@ use std::fmt::Write;
 use data_encoding::{BASE64, HEXLOWER};
 
 use super::model::Attributes;
+use crate::cut::{MARKED_BYTES_MIN, common_length, cut_plain};
 use crate::json::put_json_string;
 use crate::metadata::{Metadata, PATH_BYTES_MAX};
 
@@ -24,8 +25,8 @@ pub(super) enum Value<'a> {
 }
 
 impl Value<'_> {
-    /// Returns the value as text: strings unchanged, bytes in base64, lists and maps as JSON. JSON is cut off soon
-    /// after `bytes_max` bytes, because longer text will be cut anyway.
+    /// Returns the value as text: strings unchanged, bytes in base64, lists and maps as JSON. The longest strings of
+    /// JSON far above `bytes_max` are cut, because escapes can make them six times as long. It then still exceeds `bytes_max`.
     pub(super) fn to_text(&self, bytes_max: usize) -> Cow<'_, str> {
         let text = match self {
             Self::Empty => String::new(),
@@ -36,41 +37,58 @@ impl Value<'_> {
             Self::Bytes(bytes) => BASE64.encode(bytes),
             Self::List(_) | Self::Map(_) => {
                 let mut out = String::new();
-                self.put_json(&mut out, bytes_max);
+                self.put_json(&mut out, self.string_bytes_max(2 * bytes_max));
                 out
             }
         };
         Cow::Owned(text)
     }
 
-    fn put_json(&self, out: &mut String, bytes_max: usize) {
+    /// Returns the length to which the strings must be cut so that they have about `bytes` together.
+    fn string_bytes_max(&self, bytes: usize) -> usize {
+        let (mut sum, mut lengths) = (0, Vec::new());
+        self.measure(&mut |length| sum += length);
+        if sum > bytes {
+            self.measure(&mut |length| lengths.push(length));
+        }
+        common_length(lengths, bytes).max(MARKED_BYTES_MIN)
+    }
+
+    /// Passes the length of each string and key to `note`.
+    fn measure(&self, note: &mut impl FnMut(usize)) {
+        match self {
+            Self::Empty | Self::Bool(_) | Self::Int(_) | Self::Double(_) => {}
+            Self::Text(text) => note(text.len()),
+            Self::Bytes(bytes) => note(BASE64.encode_len(bytes.len())),
+            Self::List(values) => values.iter().for_each(|value| value.measure(note)),
+            Self::Map(entries) => entries.iter().for_each(|(key, value)| {
+                note(key.len());
+                value.measure(note);
+            }),
+        }
+    }
+
+    fn put_json(&self, out: &mut String, string_bytes_max: usize) {
         match self {
             Self::Empty => out.push_str("null"),
-            // Do not escape a text that is too long. It will be cut, and escaping could make it six times as long.
-            Self::Text(text) if text.len() > bytes_max => out.push_str(text),
-            Self::Text(text) => put_json_string(out, text),
             Self::Double(double) if double.is_finite() => out.push_str(&double_text(*double)),
-            Self::Bool(_) | Self::Int(_) => out.push_str(&self.to_text(bytes_max)),
-            Self::Double(_) | Self::Bytes(_) => put_json_string(out, &self.to_text(bytes_max)),
+            Self::Bool(_) | Self::Int(_) => out.push_str(&self.to_text(string_bytes_max)),
+            Self::Text(_) | Self::Double(_) | Self::Bytes(_) => {
+                put_json_string(out, &cut_plain(&self.to_text(string_bytes_max), string_bytes_max));
+            }
             Self::List(values) => {
                 for (at, value) in values.iter().enumerate() {
-                    if out.len() > bytes_max {
-                        return;
-                    }
                     out.push(if at == 0 { '[' } else { ',' });
-                    value.put_json(out, bytes_max);
+                    value.put_json(out, string_bytes_max);
                 }
                 out.push_str(if values.is_empty() { "[]" } else { "]" });
             }
             Self::Map(entries) => {
                 for (at, (key, value)) in entries.iter().enumerate() {
-                    if out.len() > bytes_max {
-                        return;
-                    }
                     out.push(if at == 0 { '{' } else { ',' });
-                    Value::Text(Cow::Borrowed(key)).put_json(out, bytes_max);
+                    put_json_string(out, &cut_plain(key, string_bytes_max));
                     out.push(':');
-                    value.put_json(out, bytes_max);
+                    value.put_json(out, string_bytes_max);
                 }
                 out.push_str(if entries.is_empty() { "{}" } else { "}" });
             }
@@ -144,9 +162,11 @@ mod tests {
     }
 
     #[test]
-    fn json_beyond_the_limit_is_cut_off() {
-        let long = Value::List((0..1000).map(|_| Value::Text("\u{1}".repeat(100).into())).collect());
-        assert!((10..1000).contains(&long.to_text(10).len()));
+    fn json_far_beyond_the_limit_stays_valid_and_too_long() {
+        let long = Value::List((0..9).map(|_| Value::Text(format!("{}end", "x".repeat(99_999)).into())).collect());
+        let text = long.to_text(1000);
+        let strings: Vec<String> = serde_json::from_str(&text).unwrap();
+        assert!((1001..2100).contains(&text.len()) && strings[8].ends_with("end"), "{text}");
     }
 
     #[test]

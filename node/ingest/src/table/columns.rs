@@ -191,7 +191,7 @@ fn level(cells: &[(&(String, Meaning), Cow<'_, str>)], record: &str) -> Option<L
 pub const UNFIT: &str = "a row has other columns than its header, or too many values, so it lacks fields";
 /// Maximum fields of a row, a little below the default of `limits.metadata_entries_max`.
 const FIELDS_MAX: usize = 120;
-/// Maximum size of the fields of a row, half the default of `limits.metadata_bytes_max`.
+/// Maximum size of the fields of a row, which repeat its line.
 const FIELDS_BYTES_MAX: usize = 32 << 10;
 /// The names of the W3C's extended format, each with the name of its field.
 const W3C_NAMES: [(&str, &str); 12] = [

@@ -125,7 +125,7 @@ fn check_relations(config: &Config) -> Result<(), Problem> {
     if mesh.depart_after <= mesh.standin_after {
         return refuse("mesh.depart_after", "it must be longer than mesh.standin_after".to_owned());
     }
-    if limits.line_bytes_max > limits.body_bytes_max {
+    if limits.least().line_bytes_max > limits.body_bytes_max {
         return refuse("limits.line_bytes_max", "a line cannot be longer than limits.body_bytes_max".to_owned());
     }
     limits.check().or_else(|error| refuse("limits.line_bytes_max", error.to_string()))

@@ -332,7 +332,7 @@ settings! {
     /// Free disk space below which the node refuses pushes with status 507. It still answers queries. A size from
     /// 1MiB to 1024TiB, or a share of the disk from 1% to 99%.
     "store.disk_reserve": own.disk_reserve as reserve;
-    /// Maximum length of a line.
+    /// Maximum length of a line. A longer one keeps its beginning and its end.
     "limits.line_bytes_max": limits.line_bytes_max as size in "1B"..="4MiB";
     /// Maximum number of labels of a stream.
     "limits.label_names_max": limits.label_names_max as count in 1..=256;
@@ -340,8 +340,9 @@ settings! {
     "limits.label_name_bytes_max": limits.label_name_bytes_max as size in "1B"..="64KiB";
     /// Maximum length of a label value.
     "limits.label_value_bytes_max": limits.label_value_bytes_max as size in "1B"..="64KiB";
-    /// Maximum size of a record's structured metadata, names and values together.
-    "limits.metadata_bytes_max": limits.metadata_bytes_max as size in "0B"..="1MiB";
+    /// Maximum size of a record's structured metadata, names and values together. The default shrinks if a
+    /// record could otherwise exceed 4MiB.
+    "limits.metadata_bytes_max": limits.metadata_bytes_max as size in "0B"..="2MiB";
     /// Maximum number of a record's metadata entries.
     "limits.metadata_entries_max": limits.metadata_entries_max as count in 0..=4096;
     /// Whether the node finds the level of each line (such as error) and stores it as metadata `detected_level`.

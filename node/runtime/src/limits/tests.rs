@@ -26,8 +26,8 @@ fn the_most_specific_valid_value_applies() {
     ]);
     let values =
         |name| [Limit::Series, Limit::ByteRate, Limit::LineBytes].map(|at| limiter.tenant(name).values.value(at));
-    assert_eq!(values("own"), [Some(9), None, Some(256 << 10)]);
-    assert_eq!(values("other"), [Some(7), Some(1024), Some(256 << 10)]);
+    assert_eq!(values("own"), [Some(9), None, Some(1 << 20)]);
+    assert_eq!(values("other"), [Some(7), Some(1024), Some(1 << 20)]);
     assert_eq!(values("invalid"), values("other"));
     assert_eq!(limiter.readers(&["own".to_owned(), "other".to_owned()]).max(Limit::Series), 7);
 }
