@@ -26,6 +26,7 @@ use super::entries::{self, Direction, Output, StreamEntries, local_time};
 use super::output::{Paint, human_count, printable, stderr, stdout, table, warn};
 use super::period::{Period, now};
 use super::query::error::located;
+use super::shortening::Shortening;
 use super::{Exit, Failure};
 
 /// Deletes log entries on all nodes, after showing them.
@@ -195,7 +196,7 @@ impl Delete {
         )?;
         let examples: Vec<StreamEntries> = serde_json::from_value(examples.into()).unwrap_or_default();
         let (shown, style) = (u64::from(EXAMPLES_MAX), (Output::Default, Paint::stdout()));
-        entries::print(&mut out, &examples, (Direction::Backward, shown), style)?;
+        entries::print(&mut out, &examples, (Direction::Backward, shown), style, &Shortening::default())?;
         if count > shown {
             writeln!(out, "…")?;
         }

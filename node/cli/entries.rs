@@ -10,6 +10,7 @@ use jiff::tz::TimeZone;
 use serde::Deserialize;
 
 use super::output::{Colour, Paint, printable};
+use super::shortening::Shortening;
 
 /// How entries are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -88,6 +89,7 @@ pub(super) fn print(
     streams: &[StreamEntries],
     (direction, limit): (Direction, u64),
     (output, paint): (Output, Paint),
+    shortening: &Shortening,
 ) -> io::Result<()> {
     let mut entries: Vec<(i64, usize, &Entry)> = Vec::new();
     for (at, stream) in streams.iter().enumerate() {
@@ -110,8 +112,9 @@ pub(super) fn print(
             }
             Output::Default => {
                 let time = paint.paint(Colour::Dim, &local_time(nanos));
-                let labels = labels_text(&entry.labels(&streams[at].stream));
-                writeln!(out, "{time} {} {}", paint.paint(Colour::Blue, &labels), printable(&entry.line))?;
+                let labels = labels_text(&entry.labels(&streams[at].stream), shortening);
+                let line = printable(&shortening.line(&entry.line));
+                writeln!(out, "{time} {} {line}", paint.paint(Colour::Blue, &labels))?;
             }
         }
     }
@@ -119,8 +122,9 @@ pub(super) fn print(
 }
 
 /// Returns the labels as LogQL writes them.
-fn labels_text(labels: &BTreeMap<String, String>) -> String {
-    let pairs: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={:?}", printable(value))).collect();
+fn labels_text(labels: &BTreeMap<String, String>, shortening: &Shortening) -> String {
+    let pairs = labels.keys().zip(shortening.values(labels.values().map(String::as_str)));
+    let pairs: Vec<String> = pairs.map(|(name, value)| format!("{name}={:?}", printable(&value))).collect();
     format!("{{{}}}", pairs.join(", "))
 }
 

@@ -58,6 +58,7 @@ mod rules;
 mod run;
 mod samples;
 mod set;
+mod shortening;
 mod status;
 mod tail;
 mod token;

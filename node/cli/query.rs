@@ -29,6 +29,7 @@ use super::node_names::{NodeNames, warn_with_names};
 use super::output::{Colour, Paint, human_bytes, human_count, human_duration, stderr, stdout, warn};
 use super::period::{Period, now};
 use super::samples;
+use super::shortening::Shortening;
 use super::tail::Follow;
 use super::words::{Searching, is_words, warn_of_arithmetic};
 use super::{Exit, Failure};
@@ -68,6 +69,8 @@ pub(super) struct Query {
     /// (jsonl)
     #[arg(long, value_enum, default_value_t = Output::Default, hide_possible_values = true)]
     output: Output,
+    #[command(flatten)]
+    shortening: Shortening,
     /// Print the whole response of the node as JSON
     #[arg(long, conflicts_with = "output")]
     json: bool,
@@ -101,8 +104,8 @@ impl Query {
     pub(super) fn run(mut self) -> Result<Exit, Failure> {
         if self.follow {
             let (typed, tenant, target) = (self.logql.as_str(), self.tenant.as_deref(), &self.target);
-            let Self { period: Period { since, .. }, words, limit, delay_for, output, .. } = self;
-            return Follow { typed, words, since, limit, delay_for, output, tenant, target }.run();
+            let Self { period: Period { since, .. }, words, limit, delay_for, output, ref shortening, .. } = self;
+            return Follow { typed, words, since, limit, delay_for, output, shortening, tenant, target }.run();
         }
         if self.strict == Some(Strictness::Forwarders) {
             // An end that moves with each attempt would always lie after the latest reports.
@@ -126,6 +129,7 @@ impl Query {
         let (parameters, waiting) = (self.parameters(now()), Waiting::begin());
         let Some((last, count)) = self.print_all(&client, &parameters, &waiting)? else { return Ok(Exit::Incomplete) };
         let took = waiting.end();
+        self.shortening.explain();
         if count == 0 {
             let why = is_words.then(|| searching.why(&typed).ok()).flatten().filter(|why| !why.is_empty());
             let why = why.or_else(|| self.explain_no_data(&client, &parameters));
@@ -325,12 +329,12 @@ impl Query {
     }
 
     fn print(&self, out: &mut impl Write, found: &Found, entries_max: u64, paint: Paint) -> io::Result<()> {
-        let how = (self.output, paint);
+        let (how, shortening) = ((self.output, paint), &self.shortening);
         match found {
-            Found::Streams(streams) => entries::print(out, streams, (self.direction, entries_max), how),
-            Found::Matrix(series) => samples::print(out, &samples::of_matrix(series), how),
-            Found::Vector(vector) => samples::print(out, &samples::of_vector(vector), how),
-            Found::Scalar(point) => samples::print(out, &samples::of_scalar(point, &BTreeMap::new()), how),
+            Found::Streams(streams) => entries::print(out, streams, (self.direction, entries_max), how, shortening),
+            Found::Matrix(series) => samples::print(out, &samples::of_matrix(series), how, shortening),
+            Found::Vector(vector) => samples::print(out, &samples::of_vector(vector), how, shortening),
+            Found::Scalar(point) => samples::print(out, &samples::of_scalar(point, &BTreeMap::new()), how, shortening),
         }
     }
 }

@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use super::entries::{Output, local_time};
 use super::output::{Colour, Paint, printable, table};
+use super::shortening::Shortening;
 
 /// A series over a range.
 #[derive(Debug, Deserialize)]
@@ -65,7 +66,12 @@ pub(super) fn of_scalar<'a>(point: &'a Point, none: &'a BTreeMap<String, String>
 }
 
 /// Prints numbers as a table with a column for each label, as bare values, or as JSON objects.
-pub(super) fn print(out: &mut impl Write, rows: &[Row<'_>], (output, paint): (Output, Paint)) -> io::Result<()> {
+pub(super) fn print(
+    out: &mut impl Write,
+    rows: &[Row<'_>],
+    (output, paint): (Output, Paint),
+    shortening: &Shortening,
+) -> io::Result<()> {
     match output {
         Output::Raw => rows.iter().try_for_each(|row| writeln!(out, "{}", row.point.1)),
         Output::Jsonl => rows.iter().try_for_each(|row| {
@@ -73,18 +79,18 @@ pub(super) fn print(out: &mut impl Write, rows: &[Row<'_>], (output, paint): (Ou
             writeln!(out, "{object}")
         }),
         Output::Default if rows.is_empty() => Ok(()),
-        Output::Default => out.write_all(as_table(rows, paint).as_bytes()),
+        Output::Default => out.write_all(as_table(rows, paint, shortening).as_bytes()),
     }
 }
 
-fn as_table(rows: &[Row<'_>], paint: Paint) -> String {
+fn as_table(rows: &[Row<'_>], paint: Paint, shortening: &Shortening) -> String {
     let names: BTreeSet<&str> = rows.iter().flat_map(|row| row.labels.keys().map(String::as_str)).collect();
     let head = ["time"].into_iter().chain(names.iter().copied()).chain(["value"]);
     let mut cells = vec![head.map(|name| paint.paint(Colour::Dim, &printable(name))).collect::<Vec<_>>()];
     for row in rows {
         let time = local_time((row.point.0 * 1e9) as i64);
-        let labels = names.iter().map(|name| row.labels.get(*name).map(|value| printable(value)).unwrap_or_default());
-        let labels = labels.map(|label| paint.paint(Colour::Blue, &label));
+        let labels = shortening.values(names.iter().map(|name| row.labels.get(*name).map_or("", String::as_str)));
+        let labels = labels.iter().map(|label| paint.paint(Colour::Blue, &printable(label)));
         let value = row.point.1.clone();
         cells.push([paint.paint(Colour::Dim, &time)].into_iter().chain(labels).chain([value]).collect());
     }
@@ -101,7 +107,7 @@ mod tests {
         )
         .unwrap();
         let mut out = Vec::new();
-        print(&mut out, &of_matrix(&series), (output, Paint::plain())).unwrap();
+        print(&mut out, &of_matrix(&series), (output, Paint::plain()), &Shortening::default()).unwrap();
         let text = String::from_utf8(out).unwrap();
         // Remove the times, because they depend on the time zone of this machine.
         let lines: Vec<&str> =

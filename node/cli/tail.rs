@@ -19,6 +19,7 @@ use super::node_names::NodeNames;
 use super::output::{Paint, human_count, stdout, warn};
 use super::query::ANSWER_TIMEOUT;
 use super::query::error::located;
+use super::shortening::Shortening;
 use super::words::{Searching, aloud, is_words};
 use super::{Exit, Failure};
 
@@ -45,6 +46,8 @@ pub(super) struct Tail {
     /// (jsonl)
     #[arg(long, value_enum, default_value_t = Output::Default, hide_possible_values = true)]
     output: Output,
+    #[command(flatten)]
+    shortening: Shortening,
     /// Follow the logs of this tenant
     #[arg(long, env = "LOGMESH_TENANT")]
     tenant: Option<String>,
@@ -62,6 +65,7 @@ pub(super) struct Follow<'a> {
     pub(super) limit: u64,
     pub(super) delay_for: Duration,
     pub(super) output: Output,
+    pub(super) shortening: &'a Shortening,
     pub(super) tenant: Option<&'a str>,
     pub(super) target: &'a Target,
 }
@@ -81,9 +85,9 @@ struct Frame {
 impl Tail {
     /// Follows until the process ends.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let Self { words, since, limit, delay_for, output, .. } = self;
+        let Self { words, since, limit, delay_for, output, ref shortening, .. } = self;
         let (typed, tenant, target) = (self.logql.as_str(), self.tenant.as_deref(), &self.target);
-        Follow { typed, words, since, limit, delay_for, output, tenant, target }.run()
+        Follow { typed, words, since, limit, delay_for, output, shortening, tenant, target }.run()
     }
 }
 
@@ -164,8 +168,10 @@ impl Follow<'_> {
             for stream in &mut frame.streams {
                 stream.retain(|labels, nanos, line| position.is_new(labels, nanos, line));
             }
-            entries::print(&mut out, &frame.streams, (Direction::Forward, u64::MAX), (self.output, Paint::stdout()))?;
+            let style = (self.output, Paint::stdout());
+            entries::print(&mut out, &frame.streams, (Direction::Forward, u64::MAX), style, self.shortening)?;
             out.flush()?;
+            self.shortening.explain();
             if frame.warnings != warned {
                 tell(&warned, &frame.warnings, &NodeNames::of(client, self.tenant));
                 warned = frame.warnings;

@@ -15,6 +15,7 @@ use super::output::{Colour, Paint, human_count, printable, stdout, table, warn};
 use super::period::Period;
 use super::query::error::located;
 use super::query::{ANSWER_TIMEOUT, Waiting};
+use super::shortening::Shortening;
 use super::words::{Searching, is_words};
 use super::{Exit, Failure};
 
@@ -45,6 +46,8 @@ pub(super) struct Top {
     /// Print the number of lines, the number of values and the list as a JSON object
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    shortening: Shortening,
     /// Count the logs of this tenant, or of several tenants separated by |
     #[arg(long, env = "LOGMESH_TENANT")]
     tenant: Option<String>,
@@ -87,6 +90,7 @@ impl Top {
         if !is_refused {
             let text = if self.json { serde_json::json!(reply.data).to_string() } else { self.show(&reply.data) };
             write!(stdout().with_colours(!self.json), "{text}{}", if self.json { "\n" } else { "" })?;
+            self.shortening.explain();
         }
         if reply.data.values.is_empty() && !is_refused {
             let why = self.is_words().then(|| searching.why(&self.typed).ok()).flatten().filter(|why| !why.is_empty());
@@ -152,7 +156,7 @@ impl Top {
         rows.push(["LINES", "SHARE", &printable(&self.field)].map(|text| paint.paint(Colour::Dim, text)).to_vec());
         for (value, count) in values {
             let share = format!("{:.1}%", 100.0 * *count as f64 / *lines as f64);
-            rows.push(vec![human_count(*count), share, printable(value)]);
+            rows.push(vec![human_count(*count), share, printable(&self.shortening.value(value))]);
         }
         let counted = |count: u64, what| format!("{} {what}{}", human_count(count), if count == 1 { "" } else { "s" });
         let total = format!("{} in {}", counted(*distinct, "value"), counted(*lines, "line"));
