@@ -45,6 +45,7 @@ mod identity;
 mod joining;
 mod kill_in_turn;
 mod kubernetes;
+mod llms;
 mod malformed;
 mod neighbours;
 mod openapi;

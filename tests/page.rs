@@ -126,6 +126,12 @@ fn the_noisiest_pattern_is_found_and_sampled() {
 }
 
 #[test]
+fn a_conversation_is_shown_as_one() {
+    let _turn = Weight::Alone.turn();
+    run_script("conversations", &mut Mesh::start(1, &[]));
+}
+
+#[test]
 fn hostile_lines_are_only_text() {
     let _turn = Weight::Alone.turn();
     run_script("hostile", &mut Mesh::start(3, &[]));

@@ -97,6 +97,9 @@ soak-seeds: setup ## simulate 100,000 new seeds, which takes hours (SEED_CHUNKS=
 soak-senders: setup-tests ## kill nodes 20 times while real senders push
 	$(E2E) senders:: -- --ignored --nocapture
 
+soak-llms: setup-tests ## run the official instrumentation for OpenAI's client against a mock
+	$(E2E) llms:: -- --ignored --nocapture
+
 soak-tenants: setup-tests ## measure what a quiet tenant keeps next to a loud one
 	$(E2E) tenants:: -- --ignored --nocapture
 

@@ -2,6 +2,7 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import { Conversation } from "./conversations/view";
 import { overviewOf } from "./dashboards/address";
 import { openBoard } from "./dashboards/link";
 import { chooseWord } from "./extract";
@@ -65,6 +66,7 @@ export function Detail({ line }: { line: Line }): VNode {
         <span class="gap" />
         <span class="dim mono wide">{exactTime(line)}</span>
       </div>
+      <Conversation line={line} />
       <div class="cols">
         {json ? (
           <section>

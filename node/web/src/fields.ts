@@ -196,11 +196,15 @@ const both = (a: Parser, b: Parser): Parser =>
 /** Ids look like numbers, but their median says nothing. */
 const ID_NAME = /(^|_)(id|ids|uuid|order|user|port|pid|line|time|ts|timestamp|number|seq|status|code)$/i;
 
+/** Values with more characters, such as prompts, are not worth counting. */
+const PROSE = 2000;
+
 export function judge(field: Field): void {
   const { size } = field.values;
   const sample = [...field.values.keys()].slice(0, 20).map(amount);
   const unit = sample[0]?.[1];
   if (unit && size > 12 && !ID_NAME.test(field.name) && sample.every(Boolean)) field.unit = unit;
+  else if ([...field.values.keys()].some(value => value.length > PROSE)) field.isUnique = true;
   else field.isUnique = /^_?(ts?|time(stamp)?)$/i.test(field.name) || (size > 40 && size > field.lines * 0.25);
 }
 

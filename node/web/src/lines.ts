@@ -4,6 +4,7 @@ import { batch, signal } from "@preact/signals";
 import { ask, bounds, readParts, sendForParts } from "./node";
 import type { Completeness, Interim, Part, QueryData, Reply, Sent, Stream } from "./node";
 import { HIDDEN, withHidden } from "./saved";
+import { hasStatus } from "./send";
 import { addNanos, millis, nanos, type Range } from "./time";
 
 export type Labels = Record<string, string>;
@@ -82,6 +83,8 @@ const PAGE = 400;
 const NEXT_PAGE = 800;
 /** Most lines in a request: the default of `query.entries_max`. Further lines with the same time are skipped. */
 const PAGE_MAX = 5000;
+/** Lines that fit into an answer, however long they are. */
+const PAGE_MIN = 7;
 /** The reason why the list is incomplete in that case. */
 export const SAME_TIME = "same_time";
 /** Most lines and characters that the page keeps. Those furthest away are dropped, and read again when needed. */
@@ -89,12 +92,16 @@ const KEPT_MAX = { lines: 10_000, characters: 16e6 };
 /** Most lines that are kept while following. The memory of a browser grows to a multiple of what a page keeps. */
 const FOLLOWED_MAX = 1500;
 
-/** Returns how many lines at the start (-1) or the end (1) of `rows` can be kept. */
-function fitting(rows: readonly Line[], end: -1 | 1, max: number): number {
+const isTooLarge = (error: unknown): boolean => hasStatus(error, 400) && error.message.includes("use a lower limit");
+
+/** Returns how many lines at the start (-1) or the end (1) of `rows` can be kept. These are at least two pages. */
+function fitting(rows: readonly Line[], end: -1 | 1, max: number, page: number): number {
   const most = Math.min(rows.length, max);
   for (let n = 0, characters = 0; n < most; n++) {
-    characters += rows[end < 0 ? n : rows.length - 1 - n].text.length;
-    if (characters > KEPT_MAX.characters && n >= 2 * PAGE) return n;
+    const { text, metadata } = rows[end < 0 ? n : rows.length - 1 - n];
+    characters += text.length;
+    for (const name in metadata) characters += metadata[name].length;
+    if (characters > KEPT_MAX.characters && n >= 2 * page) return n;
   }
   return most;
 }
@@ -107,6 +114,8 @@ export class Lines {
   /** The running request for more lines. */
   loading: Promise<Line[]> | null = null;
   private hasGap = false;
+  /** Most lines in a request. It shrinks when they are too long for one answer. */
+  private pageMax = PAGE_MAX;
   private sent: Sent | null = null;
   /** Whether `search` is running, or was stopped. No further lines are read then. */
   readonly isSearching = signal(false);
@@ -167,7 +176,7 @@ export class Lines {
     /** The lines of the answer so far, while the list shows more of them from interim parts. */
     let held: readonly Line[] | null = null;
     this.isSearching.value = true;
-    await readParts<Part<QueryData>>(this.begin(signal), {
+    const parts = readParts<Part<QueryData>>(this.begin(signal), {
       take: ({ data, done, interim }) => {
         let lines = data.resultType === "streams" ? toLines(data.result, isBackward) : [];
         if (interim) held ??= this.rows.value;
@@ -182,6 +191,14 @@ export class Lines {
       },
       show: part => (part.done || this.rows.value.length > 0) && show({ ...part, interim: !!held }),
     });
+    await parts.catch(async error => {
+      if (!isTooLarge(error)) throw error;
+      this.shrink(PAGE);
+      this.rows.value = [];
+      const reply = await this.open(signal);
+      this.isSearching.value = false;
+      show(reply);
+    });
   }
 
   /** Reads older (-1) or newer (1) lines, if there are any, and returns them. */
@@ -193,13 +210,13 @@ export class Lines {
     // Lines at the edge may share their time with others, so they are read again.
     let edge = rows[way < 0 ? 0 : rows.length - 1].ns;
     const known = rows.filter(({ ns }) => ns === edge).length;
-    if (known >= PAGE_MAX) {
+    if (known >= this.pageMax) {
       edge = addNanos(edge, way);
       this.hasGap = true;
-      const message = `the list shows at most ${PAGE_MAX} lines with the same time; add a filter`;
+      const message = `the list shows at most ${this.pageMax} lines with the same time; add a filter`;
       this.note({ complete: false, missing: [{ reason: SAME_TIME, message }] });
     }
-    const limit = Math.min(PAGE_MAX, known + amount);
+    const limit = known + amount;
     const page =
       way < 0 ? this.read("backward", from, addNanos(edge, 1), limit) : this.read("forward", edge, to, limit);
     return (this.loading = page.then(({ fresh }) => fresh).finally(() => (this.loading = null)));
@@ -221,7 +238,7 @@ export class Lines {
   }
 
   private keep(rows: Line[], end: -1 | 1, max = KEPT_MAX.lines): void {
-    const n = fitting(rows, end, max);
+    const n = fitting(rows, end, max, Math.min(PAGE, this.pageMax));
     if (n < rows.length) (end < 0 ? this.hasNewer : this.hasOlder).value = true;
     this.rows.value = end < 0 ? rows.slice(0, n) : rows.slice(-n);
   }
@@ -247,11 +264,18 @@ export class Lines {
     direction: "forward" | "backward",
     start: string,
     end: string,
-    limit: number,
+    wanted: number,
     signal?: AbortSignal,
   ): Promise<Reply<QueryData> & { fresh: Line[] }> {
-    const query = withHidden(this.query);
-    const reply = await ask<QueryData>("query_range", { query, start, end, limit, direction }, signal);
+    const [query, limit] = [withHidden(this.query), Math.min(wanted, this.pageMax)];
+    let reply;
+    try {
+      reply = await ask<QueryData>("query_range", { query, start, end, limit, direction }, signal);
+    } catch (error) {
+      if (!isTooLarge(error) || limit <= PAGE_MIN) throw error;
+      this.shrink(limit);
+      return this.read(direction, start, end, limit, signal);
+    }
     if (reply.data.resultType !== "streams") return { ...reply, fresh: [] };
     const isBackward = direction === "backward";
     const lines = toLines(reply.data.result, isBackward);
@@ -259,6 +283,10 @@ export class Lines {
       this.note(reply);
       return { ...reply, fresh: this.extend(lines, isBackward, lines.length >= limit) };
     });
+  }
+
+  private shrink(refused: number): void {
+    this.pageMax = Math.min(this.pageMax, Math.max(PAGE_MIN, refused >> 4));
   }
 
   /** Adds older or newer lines, and returns those that were not here before. */

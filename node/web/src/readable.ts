@@ -146,10 +146,22 @@ export function withoutStamp({ text, time, level }: Line): string {
 }
 
 /** Returns the metadata in which the search has found something that the line itself does not show. */
-export function foundInMetadata({ text, metadata }: Line, { columns, wanted }: Context): Run[] {
+export function foundInMetadata({ text, metadata }: Line, { columns, wanted }: Context, shown = text): Run[] {
   const isFound = ([name, value]: [string, string]) =>
-    name !== "detected_level" && !columns.includes(name) && value.match(wanted!)?.some(part => !text.includes(part));
-  return wanted ? Object.entries(metadata).filter(isFound).flatMap(pair) : [];
+    name !== "detected_level" &&
+    !columns.includes(name) &&
+    [...new Set(value.match(wanted!))].some(part => !shown.includes(part));
+  const found = wanted ? Object.entries(metadata).filter(isFound) : [];
+  return found.flatMap(([name, value]) => pair([name, fromMatch(value, wanted!)]));
+}
+
+/** Characters that are kept before a match which lies far within a value. */
+const LEAD = 40;
+
+/** Leaves out the beginning of a text if it would push the first match out of sight. */
+export function fromMatch(text: string, wanted: RegExp): string {
+  const at = text.search(wanted);
+  return at > 3 * LEAD ? `…${text.slice(at - LEAD)}` : text;
 }
 
 const pair = ([name, value]: [string, string]): Run[] => [

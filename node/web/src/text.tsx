@@ -2,6 +2,7 @@
 
 import type { VNode } from "preact";
 import { colour, type Run } from "./ansi";
+import { summaryOf } from "./conversations/summary";
 import { findFields } from "./fields";
 import { visible } from "./format";
 import type { Line } from "./lines";
@@ -18,12 +19,17 @@ const KEY = /(?<=^|[\s,{])("(?:[^"\\]|\\.){1,80}":|[A-Za-z_][\w.-]*=)/;
 /** An open line is shown as it is stored. A number as `room` is that of the characters of a line that is cut off. */
 export function textOfLine(line: Line, room: keyof typeof SHOWN | number, context: Context): VNode {
   const max = typeof room === "number" ? room : SHOWN[room];
+  // The conversation below an open line has all of its text.
+  const summary = summaryOf(line, context.wanted);
   const runs =
     room === "open"
-      ? verbatim(line, line.text)
-      : [...(readable(line, context) ?? verbatim(line, withoutStamp(line))), ...foundInMetadata(line, context)];
+      ? (summary ?? verbatim(line, line.text))
+      : [
+          ...(summary ?? readable(line, context) ?? verbatim(line, withoutStamp(line))),
+          ...foundInMetadata(line, context, summary?.map(run => run.text).join("")),
+        ];
   const shown = fit(runs, max, typeof room === "number");
-  const isLong = room === "open" && line.text.length > LONG;
+  const isLong = room === "open" && !summary && line.text.length > LONG;
   return (
     <span class={`tx${isLong ? " long" : ""}`} role="gridcell" tabIndex={isLong ? 0 : undefined}>
       {shown.flatMap(({ text, style }) => {
