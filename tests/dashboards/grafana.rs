@@ -76,6 +76,10 @@ fn a_dashboard_is_found_in_each_form() {
     ] {
         assert_eq!(import(&client, &file).0, json!({ "name": "T", "panels": panels }), "{file}");
     }
+    let template = board.to_string().replace(r#"\"b\""#, r#"\"${APP}\""#);
+    assert!(import(&client, &template).1.contains("undefined variable APP"));
+    let report = with_file(&client, "dashboard import --dry-run --set APP=shop", template).unwrap();
+    assert!(report.contains("{a=\"shop\"}") && !report.contains("undefined"), "{report}");
     let large = json!({ "title": "Large", "panels": vec![&panel; 101] }).to_string();
     assert!(with_file(&client, "dashboard import", large).unwrap().contains("Large (2): created"));
     for (file, expected) in [
@@ -84,6 +88,37 @@ fn a_dashboard_is_found_in_each_form() {
         ("{\"panels\": [{\"targets\": [{\"expr\": \"rate(up{a=\\\"b\\\"}[1m])\"}]}, 7]}", "no Loki panel"),
     ] {
         assert!(with_file(&client, "dashboard import", file).unwrap_err().contains(expected), "{file}");
+    }
+}
+
+#[test]
+fn transformations_become_columns_groups_and_counts_or_are_named() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let lines = "{a=`b`} | pattern `<user> <_> <ip> <port>`";
+    let series = "sum by (ip) (rate({a=`b`} [$__interval]))";
+    let extract = |source: &str| json!({ "id": "extractFields", "options": { "source": source } });
+    let group = |how: &str| {
+        let took = json!({ "operation": "aggregate", "aggregations": [how] });
+        json!({ "id": "groupBy", "options": { "fields": { "ip": { "operation": "groupby" }, "took": took } } })
+    };
+    let hide = json!({ "id": "organize", "options": { "excludeByName": { "port": true } } });
+    let trend = json!({ "id": "timeSeriesTable", "options": { "A": { "stat": "max" } } });
+    let count = json!({ "mode": "reduceRow", "reduce": { "reducer": "count" }, "replaceFields": true });
+    let count = json!({ "id": "calculateField", "options": count });
+    for (kind, query, transformations, field, expected, lost) in [
+        ("table", lines, json!([extract("labels"), hide]), "columns", json!(["user", "ip"]), ""),
+        ("table", lines, json!([extract("user")]), "kind", json!("lines"), "extractFields"),
+        ("table", lines, json!([extract("labels"), group("count")]), "by", json!(["ip"]), ""),
+        ("table", lines, json!([group("mean")]), "kind", json!("lines"), "groupBy"),
+        ("table", series, json!([trend, extract("Trend #A")]), "reduce", json!("max"), ""),
+        ("stat", series, json!([count]), "query", json!(format!("count(({series}\n))")), ""),
+    ] {
+        let panel = json!({ "type": kind, "targets": [{ "expr": query }], "transformations": transformations });
+        let (dashboard, report) = import(&mesh.client(0), &json!({ "panels": [panel] }).to_string());
+        assert_eq!(dashboard["panels"][0][field], expected, "{panel}");
+        let named = report.lines().find_map(|line| line.split_once("without the transformations "));
+        assert_eq!(named.map_or("", |(_, names)| names), lost, "{report}");
     }
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use self::check::{
-    DASHBOARD_BYTES_MAX, FIELD_COLUMNS_MAX, MORE_MAX, PANELS_MAX, TITLE_CHARACTERS_MAX, VARIABLES_MAX,
+    BY_MAX, DASHBOARD_BYTES_MAX, FIELD_COLUMNS_MAX, MORE_MAX, PANELS_MAX, TITLE_CHARACTERS_MAX, VARIABLES_MAX,
 };
 pub use self::layout::{COLUMNS, HEIGHT_MAX};
 use crate::open_enum::open_enum;

@@ -3,6 +3,7 @@
 mod forms;
 mod panel;
 mod sources;
+mod transformations;
 mod variables;
 
 use std::collections::BTreeMap;

@@ -194,7 +194,7 @@ pub const TITLE_CHARACTERS_MAX: usize = 200;
 /// Maximum cost of all regular expressions of a dashboard: that of four requests.
 const REGEXES_COST_MAX: usize = 64 << 20;
 /// The page's maximum of fields that form groups.
-const BY_MAX: usize = 4;
+pub const BY_MAX: usize = 4;
 /// The page's maximum of groups.
 const TOP_MAX: usize = 100;
 /// The page's maximum of columns beside the lines.

@@ -1,15 +1,15 @@
 //! Translates one panel of Grafana.
 
-use logmesh::api::dashboards::variables::is_name;
-use logmesh::api::dashboards::{
-    COLUMNS, FIELD_COLUMNS_MAX, Further, HEIGHT_MAX, Kind, MORE_MAX, Panel, TITLE_CHARACTERS_MAX,
-};
+use std::mem::take;
+
+use logmesh::api::dashboards::{COLUMNS, Further, HEIGHT_MAX, Kind, MORE_MAX, Panel, TITLE_CHARACTERS_MAX};
 use logmesh_logql::RegexAllowance;
 use serde_json::Value;
 
 use super::sources::Targets;
+use super::transformations::Transformations;
 use super::variables::Variables;
-use super::{flag, list, number, text};
+use super::{flag, number, text};
 
 /// Returns the heading for a row.
 pub(super) fn heading(row: &Value, variables: &Variables) -> Panel {
@@ -27,17 +27,21 @@ pub(super) fn translate(
     let kind = kind_of(&text(&original["type"]), is_log, is_instant(first), &mut notes);
     let Further { query, legend, .. } = queries.remove(0);
     let mut panel = Panel { kind, query, legend, more: queries, ..frame_of(original, variables) };
+    let mut transformations = Transformations::of(original);
     if is_log {
-        panel.columns = columns_of(original);
+        transformations.apply_to_lines(&mut panel);
     } else {
         (panel.format, panel.suffix) = unit_of(original, &mut notes);
+        let calculation = &original["options"]["reduceOptions"]["calcs"][0];
+        if panel.kind == Kind::Number && transformations.take_count_of_series(calculation) {
+            count_series(&mut panel);
+            notes.push("it counts the series of the whole range".to_owned());
+        } else if panel.kind != Kind::Chart {
+            let name = transformations.take_reducer().unwrap_or_else(|| text(calculation));
+            panel.reduce = reduction_of(original, first, &panel.query, &name, &mut notes).to_owned();
+        }
     }
-    if matches!(panel.kind, Kind::Number | Kind::Top | Kind::Table) {
-        panel.reduce = reduction_of(original, first, &panel.query, &mut notes).to_owned();
-    }
-    let transformations =
-        list(&original["transformations"]).filter(|it| !flag(&it["disabled"])).map(|it| text(&it["id"]));
-    let transformations = Vec::from_iter(transformations.filter(|id| !COSMETIC.contains(&&**id))).join(", ");
+    let transformations = transformations.lost();
     let has = |field: &str| !text(&original[field]).is_empty();
     let losses = [
         (!targets.others.is_empty(), format!("without its queries for {}", targets.other_names())),
@@ -97,16 +101,12 @@ fn queries_of<'t>(
     Ok((queries, first, is_log))
 }
 
-/// Returns the fields that a table of lines shows, if it puts them in an order.
-fn columns_of(original: &Value) -> Vec<String> {
-    let organized = list(&original["transformations"]).find(|it| it["id"] == "organize");
-    let Some(options) = organized.map(|it| &it["options"]) else { return Vec::new() };
-    let mut fields = Vec::from_iter(options["indexByName"].as_object().into_iter().flatten());
-    fields.retain(|(name, _)| {
-        is_name(name) && !OWN_COLUMNS.contains(&name.as_str()) && !flag(&options["excludeByName"][name])
-    });
-    fields.sort_by_key(|(_, index)| number(index));
-    fields.into_iter().map(|(name, _)| name.clone()).take(FIELD_COLUMNS_MAX).collect()
+/// Makes a panel show the number of the series of all its queries in the whole range.
+fn count_series(panel: &mut Panel) {
+    let queries = [take(&mut panel.query)].into_iter().chain(take(&mut panel.more).into_iter().map(|it| it.query));
+    // A query can end with a comment.
+    panel.query = format!("count({})", Vec::from_iter(queries.map(|query| format!("({query}\n)"))).join(" or "));
+    panel.legend.clear();
 }
 
 fn is_instant(target: &Value) -> bool {
@@ -130,15 +130,13 @@ fn kind_of(plugin: &str, is_log: bool, is_instant: bool, notes: &mut Vec<String>
     kind
 }
 
-/// Returns how the points of a series become one number. Nothing means one evaluation, for the whole range.
-fn reduction_of(original: &Value, target: &Value, query: &str, notes: &mut Vec<String>) -> &'static str {
+/// Returns how the calculation `name` makes one number of the points of a series. Nothing means one evaluation, for the whole range.
+fn reduction_of(original: &Value, target: &Value, query: &str, name: &str, notes: &mut Vec<String>) -> &'static str {
     if is_instant(target) {
         // In an instant query, only `$__auto` stands for the whole range.
         return if text(&target["expr"]).contains("__interval") { "last" } else { "" };
     }
-    let reducers = list(&original["transformations"]).map(|it| &it["options"]["reducers"][0]);
-    let names = reducers.chain([&original["options"]["reduceOptions"]["calcs"][0], &original["valueName"]]);
-    let name = names.map(text).find(|name| !name.is_empty());
+    let name = [name.to_owned(), text(&original["valueName"])].into_iter().find(|name| !name.is_empty());
     let has_steps = query.contains("__interval");
     match name.as_deref().unwrap_or(if original["type"] == "stat" { "last" } else { "" }) {
         "" => "",
@@ -193,17 +191,3 @@ fn unit_of(original: &Value, notes: &mut Vec<String>) -> (String, String) {
     };
     (format.to_owned(), suffix.to_owned())
 }
-
-/// The columns that Grafana gives all lines.
-const OWN_COLUMNS: [&str; 9] = ["Time", "Line", "ts", "line", "tsNs", "id", "labels", "labelTypes", "traceID"];
-/// The transformations that only arrange a table, or do what a panel does anyway.
-const COSMETIC: [&str; 8] = [
-    "organize",
-    "sortBy",
-    "merge",
-    "labelsToFields",
-    "reduce",
-    "seriesToRows",
-    "filterFieldsByName",
-    "convertFieldType",
-];

@@ -43,6 +43,8 @@ struct Entry {
 #[derive(Default)]
 struct Usage {
     is_in_regex: bool,
+    /// Whether a label or a line is compared with it.
+    is_compared: bool,
     /// The label that a selector compares it with.
     label: Option<String>,
 }
@@ -76,6 +78,12 @@ impl Variables {
                     let entry = variables.read(original, sources, usages.get(&name));
                     variables.all.push(entry);
                 }
+            }
+        }
+        for (name, _) in usages.iter().filter(|(_, usage)| usage.is_compared) {
+            if variables.find(name).is_none() {
+                let why = format!("queries search for the text ${name}; give it a value with --set {name}=TEXT");
+                variables.lost.push(format!("  undefined variable {name}: {why}"));
             }
         }
         let declared = Vec::from_iter(list(&board["templating"]["list"]).chain(list(&board["__inputs"])));
@@ -287,6 +295,7 @@ fn add_usages(query: &str, usages: &mut BTreeMap<String, Usage>) {
             let is_whole_value =
                 text.trim_matches(['"', '`', '$', '{', '}']) == name && !matches!(piece, Piece::Code(_));
             let usage = usages.entry(name).or_default();
+            usage.is_compared |= matches!(piece, Piece::Text(_) | Piece::Regex(_));
             usage.is_in_regex |= matches!(piece, Piece::Regex(_));
             usage.label =
                 usage.label.take().or((is_in_selector && is_whole_value && is_name(&label)).then(|| label.clone()));
