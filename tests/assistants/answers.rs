@@ -80,6 +80,24 @@ fn aggregates_are_exact() {
 }
 
 #[test]
+fn a_field_that_only_one_query_extracts_is_no_difference() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let (client, start) = (mesh.client(0), recently());
+    let line = |status| format!(r#"10.0.0.1 - - [01/Jan/2026:00:00:00 +0000] "GET / HTTP/1.1" {status} 5 "-" "-""#);
+    push(&client, &json!({ "app": "a" }), (0..200).map(|at| (start + at, line(200 + at % 2 * 204))));
+    for (query, baseline) in [
+        ("status:404", ""),
+        ("{app=`a`} |= ` 404 `", "status:200"),
+        ("{app=`a`} | pattern `<ip> <_> HTTP/1.1\" <status> ` | status=404", ""),
+    ] {
+        let arguments = json!({ "query": query, "baseline_query": baseline, "against": "others" });
+        let text = call(&client, "compare", &arguments);
+        assert!(text.contains(r#""status"="404""#) && !text.contains("10.0.0.1"), "{text}");
+    }
+}
+
+#[test]
 fn empty_results_and_bad_arguments_say_why() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
@@ -102,9 +120,10 @@ fn empty_results_and_bad_arguments_say_why() {
     assert!(call(&client, "alerts", &json!({})).contains("empty because: the token sees no alerting rule"));
     let rule = r#"{"name":"g","interval":"1s","rules":[{"alert":"A","expr":"count_over_time({app=`biling`}[1m])"}]}"#;
     assert_eq!(client.post("/loki/api/v1/rules/tools", &[SHOP], rule.as_bytes()).unwrap().status, 202);
-    eventually(SHORT_TIMEOUT, "the rule is checked", || {
-        call(&client, "alerts", &json!({})).contains("\"A\": 0 alerts, but it matches nothing").then_some(())
+    let rules = eventually(SHORT_TIMEOUT, "the rule is checked", || {
+        Some(call(&client, "alerts", &json!({}))).filter(|it| it.contains("\"A\": 0 alerts, but it matches nothing"))
     });
+    assert_eq!(rules.matches(", but ").count(), 1, "{rules}");
     for (tool, arguments, error) in [
         ("search", json!({ "qeury": "a" }), "there is no argument qeury"),
         ("search", json!({ "limit": 0 }), "limit must be from 1 to 200"),

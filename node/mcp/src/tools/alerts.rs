@@ -77,7 +77,8 @@ fn show_rule(rule: &RuleStatus) -> String {
         "err" => format!("failed with {}", sentence(&rule.last_error)),
         _ => "not evaluated yet".to_owned(),
     };
-    let doubt = rule.matching.as_ref().filter(|matching| !matching.message.is_empty());
+    let is_told = rule.health == "ok" && unmatched(rule).is_some();
+    let doubt = rule.matching.as_ref().filter(|matching| !is_told && !matching.message.is_empty());
     let doubt = doubt.map_or(String::new(), |matching| format!(", but {}", sentence(&matching.message)));
     format!("{}: {state}{doubt}, query {}", name(&rule.name), sentence(&rule.query))
 }

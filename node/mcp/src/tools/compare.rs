@@ -5,6 +5,7 @@ use std::time::Duration;
 use logmesh_analysis::compare::{Finding, LINES_MIN, Measure, Report, Verdict};
 use logmesh_api::wording::measurement;
 use logmesh_base::time::TimeRange;
+use logmesh_logql::LogExpr;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -40,11 +41,12 @@ enum Against {
 impl Tool for Compare {
     async fn run(self, call: &mut Call) -> Result<(), Failure> {
         let log = call.select(&self.selection, &[]).await?;
-        let (query, range, baseline_range) = (log.to_string(), call.range, self.baseline_range(call.range)?);
-        let baseline = match self.against == Against::Earlier && self.baseline_query.is_empty() {
-            true => query.clone(),
-            false => call.translate(&self.baseline_query).await?.to_string(),
+        let (range, baseline_range) = (call.range, self.baseline_range(call.range)?);
+        let other = match self.against == Against::Earlier && self.baseline_query.is_empty() {
+            true => log.clone(),
+            false => call.translate(&self.baseline_query).await?,
         };
+        let (query, baseline) = (with_parsers_of(&log, &other), with_parsers_of(&other, &log));
         let [start, end] = [baseline_range.start, baseline_range.end].map(time);
         // The page compares a selection with the rest of its range.
         if baseline == query && baseline_range.end == range.start {
@@ -80,6 +82,12 @@ impl Compare {
         };
         Ok(TimeRange { start, end: start.saturating_add(length) })
     }
+}
+
+/// Returns `log` with the parsers that only `other` has. A field that only one side extracts would look like a difference.
+fn with_parsers_of(log: &LogExpr, other: &LogExpr) -> String {
+    let lacking = other.stages.iter().filter(|stage| stage.extracts() && !log.stages.contains(stage));
+    LogExpr { selector: log.selector.clone(), stages: log.stages.iter().chain(lacking).cloned().collect() }.to_string()
 }
 
 fn row(finding: &Finding) -> String {
