@@ -85,6 +85,8 @@ fn readers_with_selectors_see_only_the_present_version_of_what_an_admin_shares()
     save(&cart, json!({ "dashboard": { "name": "own" } }));
     assert_eq!([&anna, &cart, &bank].map(|client| names(client).len()), [2, 1, 0]);
     assert_eq!([&anna, &cart, &bank].map(|client| client.get(&path).unwrap().status), [200, 404, 404]);
+    let undo = bank.post("/logmesh/v1/dashboard/undo", &[("x-scope-orgid", "default")], b"");
+    assert_eq!(undo.unwrap().status, 403, "the tenant is checked before the parameters");
     assert!(run(&anna, "dashboard share all").unwrap_err().contains("only an admin"));
     assert!(run(&cart, "dashboard share own").unwrap_err().contains("only an admin"));
 

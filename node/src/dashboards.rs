@@ -188,12 +188,12 @@ impl<'a> Dashboards<'a> {
         let (own, others): (Vec<_>, Vec<_>) =
             self.latest().filter(|it| !it.about.removed).partition(|it| it.about.id == next.about.id);
         let alike = Vec::from_iter(others.iter().filter(|other| is_alike(&other.about, &next.about)));
-        let is_named_anew = own.iter().all(|own| own.about.name != next.about.name);
+        let is_renamed = own.iter().all(|own| own.about.name != next.about.name);
         let grows = own.iter().all(|own| own.size_bytes() < next.size_bytes());
         let bytes = others.iter().map(|other| other.size_bytes()).sum::<usize>() + next.size_bytes();
         if !self.client.may_change(&next.about) {
             Err(DashboardError::OnlyAdmins)
-        } else if is_named_anew && alike.iter().any(|other| other.about.name == next.about.name) {
+        } else if is_renamed && alike.iter().any(|other| other.about.name == next.about.name) {
             Err(DashboardError::NameTaken)
         } else if own.is_empty() && alike.len() >= TENANT_DASHBOARDS_MAX {
             Err(DashboardError::TenantFull)

@@ -23,6 +23,7 @@ type Answer<T> = Result<SortedJson<T>, Refused>;
 
 /// `GET /logmesh/v1/dashboards?removed=…`
 pub(super) async fn list(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Answer<Vec<Saved>> {
+    caller.scope()?;
     let removed = Params::read(&uri, &Bytes::new()).flag("removed")?;
     look_up(&app, &caller, move |all| Ok(all.list(removed))).await
 }
@@ -63,6 +64,7 @@ pub(super) async fn save(State(app): State<SharedApp>, caller: Caller, body: Bod
 
 /// `DELETE /logmesh/v1/dashboard?id=…&version=…&forever=…`
 pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Answer<Saved> {
+    caller.writable_tenant()?;
     let params = Params::read_known(&uri, &["id", "version", "forever"])?;
     let (id, version) = (params.required("id")?.to_owned(), params.first("version").map(str::to_owned));
     change(&app, &caller, Edit::Remove { id, version, forever: params.flag("forever")? }).await
@@ -70,6 +72,7 @@ pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Ur
 
 /// `POST /logmesh/v1/dashboard/undo?id=…&version=…&to=…`, or with a form.
 pub(super) async fn undo(State(app): State<SharedApp>, caller: Caller, uri: Uri, body: Body) -> Answer<Saved> {
+    caller.writable_tenant()?;
     let params = Params::read(&uri, &body::read_form(body, BODY_BYTES_MAX).await?);
     let [version, to] = ["version", "to"].map(|name| params.first(name).map(str::to_owned));
     change(&app, &caller, Edit::Undo { id: params.required("id")?.to_owned(), version, to }).await
