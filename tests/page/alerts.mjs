@@ -237,7 +237,7 @@ async function remove(page) {
 /** Without the right `alert`, another node shows the same alerts, but offers no change. */
 async function read(page) {
   assert.equal(await button(page, "Alert on this").count(), 0);
-  await page.getByRole("link", { name: "Alerts" }).click();
+  await page.getByLabel("Page", { exact: true }).selectOption("Alerts");
   await rows(page, "Active alerts", "Payments fail").waitFor();
   await rows(page, "Rules", "Payments fail").getByRole("button").click();
   await page.locator(".facts").waitFor();

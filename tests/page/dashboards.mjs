@@ -54,9 +54,11 @@ await run(async open => {
   await shows(tile(reader, BY_HOST).locator("td.name bdi"), ["edge-2"]);
   await complete(reader, 4);
   assert.equal(await reader.locator(".menu-button").count(), 0, "a reader can change nothing");
+  assert((await reader.locator(".top").boundingBox()).height < 48, "the header has one row");
   await look(reader, "narrow-reader");
   await reader.context().close();
 
+  await changeMeasure(page);
   await overview(page, logs);
   await plainLogql(page, logs.access);
 });
@@ -192,6 +194,16 @@ async function arrange(page, id) {
   await page.getByText("Nothing was changed").waitFor();
   await shows(page.locator("h1"), ["Edge"]);
   await complete(page, 4);
+}
+
+/** The suggested title follows the measure. */
+async function changeMeasure(page) {
+  await button(page, `Change ${BY_HOST}`).click();
+  await button(page, "Rename or edit").click();
+  await page.getByLabel("Measure of the panel").selectOption("Distinct count");
+  await page.getByLabel("Field", { exact: true }).fill("service_name");
+  await button(page, "Save").click();
+  await shows(tile(page, "Distinct of service_name by host: nginx").locator("tbody .num"), ["1", "1"]);
 }
 
 async function overview(page, { access, application }) {

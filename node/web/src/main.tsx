@@ -4,6 +4,7 @@ import { effect } from "@preact/signals";
 import { render, type VNode } from "preact";
 import { Account, Tenant } from "./account";
 import { AlertDialog } from "./alerts/draft";
+import { Select } from "./alerts/parts";
 import { Alerts } from "./alerts/view";
 import { Analysis } from "./analysis";
 import { Answer } from "./answer";
@@ -47,17 +48,32 @@ import { Translation } from "./translation";
 import { Views } from "./views";
 import { canSwitchZone, otherZoneName, switchZone, zoneName } from "./zone";
 
+const PAGES: [Place["view"], string][] = [
+  ["logs", "Logs"],
+  ["dashboards", "Dashboards"],
+  ["alerts", "Alerts"],
+  ["experiments", "Experiments"],
+  ["costs", "Costs"],
+  ["mesh", "Mesh"],
+];
+
 function Header(): VNode {
   const { view } = place.value;
   const nodes = present.value;
   const away = nodes.filter(node => !isAnswering(node));
   const dots = Math.min(DOTS_MAX, nodes.length || 1);
+  const show = (view: Place["view"]) => go({ ...place.value, view, board: undefined });
   const visit = (view: Place["view"]) => (event: Event) => {
     event.preventDefault();
-    go({ ...place.value, view, board: undefined });
+    show(view);
   };
+  // An open dashboard is an option of its own, so that the list of all can be chosen.
+  const isBoard = view === "dashboards" && !!place.value.board;
+  const options: [Place["view"] | null, string][] = isBoard ? [[null, "Dashboard"], ...PAGES] : PAGES;
   const link = (to: Place["view"], text: string) => (
     <a
+      key={to}
+      class="wide"
       href={addressFor({ ...place.value, view: to, board: undefined })}
       aria-current={view === to ? "page" : undefined}
       onClick={visit(to)}
@@ -81,12 +97,10 @@ function Header(): VNode {
         <span class="wide">Logmesh</span>
       </a>
       <nav aria-label="Pages">
-        {link("logs", "Logs")}
-        {link("dashboards", "Dashboards")}
-        {link("alerts", "Alerts")}
-        {link("experiments", "Experiments")}
-        {link("costs", "Costs")}
-        {link("mesh", "Mesh")}
+        {PAGES.map(([to, text]) => link(to, text))}
+        <span class="slim">
+          <Select name="Page" value={isBoard ? null : view} options={options} choose={to => to && show(to)} />
+        </span>
       </nav>
       <Views />
       <span class="gap" />

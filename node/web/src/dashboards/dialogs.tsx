@@ -26,7 +26,9 @@ const SAVE = (
 );
 
 export function PanelDialog({ title, first, frame, submit, onClose }: DialogProps<Content> & { frame: Frame }): VNode {
-  const [draft, setDraft] = useState(first);
+  // A title that was suggested names the measure and the query, so it must follow them.
+  const untitled = { ...first, title: "" };
+  const [draft, setDraft] = useState(finished(untitled).title === first.title ? untitled : first);
   return (
     <Dialog title={title} class="draft panel-form" onClose={onClose}>
       {close => (

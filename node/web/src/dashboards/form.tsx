@@ -3,9 +3,10 @@
 import { signal } from "@preact/signals";
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useId, useState } from "preact/hooks";
-import { Problem } from "../alerts/parts";
+import { Problem, Select } from "../alerts/parts";
+import type { Unit } from "../fields";
 import { ALL, lex, selector } from "../logql";
-import { BY_MAX, COUNT, isName, MEASURES } from "../question";
+import { BY_MAX, COUNT, isName, type Measure, MEASURES, needsNumbers } from "../question";
 import { isMetric } from "./answers";
 import { type Content, type Kind, KINDS, NAME_MAX } from "./api";
 import { identityOf } from "./asking";
@@ -86,13 +87,13 @@ export function finished(draft: Content): Content {
 /** Returns the parts of a panel's question that differ from a plain count. */
 function questionIn(draft: Content): Partial<Content> {
   const by = draft.kind === "number" ? [] : [...new Set(draft.by?.filter(isName))].slice(0, BY_MAX);
-  const { measure, of, unit, top } = draft;
+  const { measure = "count", of, unit, top } = draft;
   const question = {
     by,
     merge: draft.merge?.filter(name => by.includes(name)),
     measure,
-    of,
-    unit,
+    of: measure === "count" ? undefined : of,
+    unit: needsNumbers(measure) ? unit : undefined,
     top: by.length ? top : undefined,
   };
   return Object.fromEntries(Object.entries(question).filter(([name, value]) => value !== COUNT[name as "of"]));
@@ -171,6 +172,7 @@ export function PanelFields({ draft, setDraft, frame, children }: PanelFieldsPro
               : text("Words", "words", "Such as level:error")}
           </>
         )}
+        {!isMetric(draft) && hasValues(kind) && <MeasureFields draft={draft} change={change} />}
         {!isMetric(draft) && hasValues(kind) && kind !== "number" && (
           <Field
             name="Group by"
@@ -183,6 +185,36 @@ export function PanelFields({ draft, setDraft, frame, children }: PanelFieldsPro
         {children}
       </div>
       {kind !== "heading" && <Preview content={content} frame={frame} />}
+    </>
+  );
+}
+
+const UNITS: [Unit, string][] = [
+  ["number", "written like 12"],
+  ["duration", "written like 12ms"],
+  ["bytes", "written like 12KB"],
+];
+
+function MeasureFields({ draft, change }: { draft: Content; change: (to: Partial<Content>) => void }): VNode {
+  const { measure = "count", of = "", unit = "number" } = draft;
+  const options = Object.entries(MEASURES).map(([name, [text]]) => [name as Measure, text] as const);
+  return (
+    <>
+      <span>Measure</span>
+      <div class="line">
+        <Select name="Measure of the panel" value={measure} options={options} choose={to => change({ measure: to })} />
+        {needsNumbers(measure) && <Select name="Unit" value={unit} options={UNITS} choose={unit => change({ unit })} />}
+      </div>
+      {measure !== "count" && (
+        <Field
+          name="Field"
+          class="mono"
+          required
+          placeholder="The field that is measured"
+          value={of}
+          change={name => change({ of: name.replace(/\W/g, "_") })}
+        />
+      )}
     </>
   );
 }
