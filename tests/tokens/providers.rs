@@ -83,11 +83,27 @@ fn grants_with_selectors_never_give_more_together() {
         (&["cart", "clean"], "shop", json!(["cart"])),
         (&["cart", "pay"], "shop", json!(["cart"])),
         (&["cart", "pay"], "bank", json!(["pay"])),
+        (&["pay", "hr"], "shop", json!(["hr", "pay"])),
+        (&["pay", "hr"], "bank", json!(["pay"])),
+        (&["pay", "hr"], "shop|bank", json!(["pay"])),
+        (&["pay", "hr"], "shop|web", json!(403)),
+        (&["pay", "hr", "loud"], "shop", json!(["cart", "hr", "pay"])),
+        (&["loud", "upper"], "shop", json!(["cart"])),
         (&["cart", "web"], "bank", json!(403)),
     ] {
         let reply = person(groups).post("/loki/api/v1/label/team/values", &[("x-scope-orgid", tenants)], b"").unwrap();
         let found = if reply.status == 200 { reply.json()["data"].take() } else { json!(reply.status) };
         assert_eq!(found, teams, "{groups:?} {tenants}");
+    }
+    // Saved objects belong to the first selector, also while the person reads the streams of two.
+    let [one, both] = [&["pay"][..], &["pay", "hr"]].map(person);
+    let shop = [("x-scope-orgid", "shop")];
+    let group = br#"{"name":"ours","rules":[{"alert":"A","expr":"count_over_time({app=`a`}[1m])"}]}"#;
+    assert_eq!(both.post("/loki/api/v1/rules/team", &shop, group).unwrap().status, 202);
+    for client in [one, both] {
+        let request = client.agent().get(client.url("/prometheus/api/v1/rules")).header(shop[0].0, shop[0].1);
+        let reply = Reply::read(request.header("authorization", client.authorization().unwrap()).call().unwrap());
+        assert_eq!(reply.unwrap().json()["data"]["groups"][0]["name"], "ours");
     }
     // The preview of a deletion shows lines only to a person who may read all streams.
     let form = format!("query={{team=`hr`}}&start={}", now_nanos() / 1_000_000_000 - 600);
@@ -187,5 +203,6 @@ fn keys() -> Value {
 }
 
 const GRANTS: &str = r#"shop=read:shop, web=read:web, clean=delete:shop,
-    cart=read:shop{team="cart", app=~"[a-z]{1,9}"}, pay=read:shop+bank{team="pay"}"#;
+    cart=read:shop{team="cart", app=~"[a-z]{1,9}"}, pay=read+alert:shop+bank{team="pay"},
+    hr=read:shop{team="hr"}, loud=read:shop{team=~"(?i)CART"}, upper=read:shop{team="HR"}"#;
 const PAGE: &str = "https://logs.example.com:3100";

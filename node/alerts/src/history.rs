@@ -77,11 +77,11 @@ impl History {
 pub async fn read(queries: &QueryService, wanted: Wanted<'_>) -> Result<(Vec<Event>, Completeness), QueryError> {
     let Wanted { scope, rule, range, limit } = wanted;
     let is = |name: &str, value: &str| Matcher { name: name.to_owned(), op: MatchOp::Equal, value: value.to_owned() };
-    let of_tenant = |tenant: &String| match &scope.selector {
+    let of_tenant = |tenant: &String| match &scope.owner {
         Some(selector) => id_of(tenant, Some(selector), ""),
         None => regex::escape(tenant_name(tenant)),
     };
-    let name = if scope.selector.is_some() { "owner" } else { "tenant" };
+    let name = if scope.owner.is_some() { "owner" } else { "tenant" };
     let visible =
         Matcher { op: MatchOp::Match, ..is(name, &Vec::from_iter(scope.tenants.iter().map(of_tenant)).join("|")) };
     let filters = [visible].into_iter().chain(rule.map(|rule| is("rule", rule)));

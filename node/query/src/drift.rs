@@ -103,7 +103,7 @@ impl QueryService {
         };
         let table = self.policies.table();
         let baselines = Baselines::of(&table);
-        let found = baselines.find(tenant, name).filter(|(_, about)| is_visible(about, scope.selector.as_deref()));
+        let found = baselines.find(tenant, name).filter(|(_, about)| is_visible(about, scope.owner.as_deref()));
         let version = found.and_then(|(key, _)| Version::read(&table, key));
         let version = version.ok_or_else(|| {
             QueryError::Invalid(format!("there is no baseline {name:?}; `logmesh baseline list` shows all"))

@@ -19,6 +19,8 @@ pub struct Scope {
     pub tenants: Vec<String>,
     /// A stream selector from the client's token. Scans skip all other streams, whatever the query says.
     pub selector: Option<String>,
+    /// The selector whose saved objects the client sees, such as rules. `selector` has at least its streams.
+    pub owner: Option<String>,
     /// The tenants for whose rate and concurrency the coordinator counts the query.
     pub charged: Vec<String>,
     /// Whether nodes may use the aggregates of earlier queries, and keep those of this one.
@@ -58,6 +60,7 @@ impl Scope {
         Self {
             charged: tenants.clone(),
             tenants,
+            owner: selector.clone(),
             selector,
             uses_cache: true,
             awaits_forwarders: false,

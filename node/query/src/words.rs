@@ -48,7 +48,7 @@ pub struct WordSearch<'a> {
 impl<'a> WordSearch<'a> {
     /// Returns a search within the lines of a query.
     pub fn new(service: &'a QueryService, scope: &'a Scope, within: LogExpr, range: TimeRange) -> Self {
-        let saved = SavedFields::of(&service.policies.table()).visible(&scope.tenants, scope.selector.as_deref());
+        let saved = SavedFields::of(&service.policies.table()).visible(&scope.tenants, scope.owner.as_deref());
         Self {
             service,
             scope,

@@ -111,7 +111,7 @@ impl App {
     /// Returns the forwarders whose logs `grant` may read, in the order of their names.
     pub(crate) fn listed_forwarders(&self, grant: &Grant) -> Vec<Host> {
         let (keys, now) = (self.forwarders.keys(&self.policies), Clock::timestamp());
-        let Ok(selector) = grant.selector.as_deref().map(parse_selector).transpose() else { return Vec::new() };
+        let Ok(selector) = grant.streams().map(|it| parse_selector(it)).transpose() else { return Vec::new() };
         let is_selected = |identity: Identity| {
             let stamps = identity.stamps();
             let stamp = |name: &str| stamps.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str());

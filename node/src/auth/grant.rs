@@ -25,6 +25,9 @@ pub(crate) struct Grant {
     pub(crate) rights: BTreeSet<Right>,
     /// A stream selector. The client can read only the streams that match it.
     pub(crate) selector: Option<String>,
+    /// A wider selector that replaces `selector` for reading logs, but not for saved objects. Only a person has one.
+    #[serde(skip)]
+    pub(crate) joined: Option<String>,
     pub(crate) expires: Option<Timestamp>,
 }
 
@@ -69,8 +72,13 @@ pub(crate) enum Rule {
 impl Grant {
     /// Returns a grant without any restriction.
     pub(crate) fn admin(name: &str) -> Self {
-        let rights = [Right::Admin].into();
-        Self { name: name.to_owned(), id: None, tenants: Tenants::All, rights, selector: None, expires: None }
+        let (name, rights) = (name.to_owned(), [Right::Admin].into());
+        Self { name, id: None, tenants: Tenants::All, rights, selector: None, joined: None, expires: None }
+    }
+
+    /// Returns the selector of the streams that the client can read.
+    pub(crate) fn streams(&self) -> Option<&String> {
+        self.joined.as_ref().or(self.selector.as_ref())
     }
 
     /// Returns whether the client has `right`, or is an admin.

@@ -28,7 +28,7 @@ pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result
     let (scope, table) = (caller.scope()?, app.policies.table());
     app.queries.refuse_while_looking()?;
     let mut all: Vec<_> = Baselines::of(&table).present().map(|(_, about)| about.clone()).collect();
-    all.retain(|about| scope.tenants.contains(&about.tenant) && is_visible(about, scope.selector.as_deref()));
+    all.retain(|about| scope.tenants.contains(&about.tenant) && is_visible(about, scope.owner.as_deref()));
     all.sort_by_cached_key(|about| (about.name.clone(), about.tenant.clone()));
     Ok(SortedJson(all))
 }

@@ -87,7 +87,8 @@ impl Caller {
             let message = format!("X-Scope-OrgID: this token is not valid for the tenant {tenant}");
             return Err(Refused::new(StatusCode::FORBIDDEN, message));
         }
-        let mut scope = Scope::new(tenants, self.grant.selector.clone());
+        let mut scope = Scope::new(tenants, self.grant.streams().cloned());
+        scope.owner.clone_from(&self.grant.selector);
         // Every token can read the events, which must not be a way around the limits of its own tenants.
         if let Tenants::Only(own) = &self.grant.tenants
             && scope.tenants.iter().any(|tenant| tenant == EVENTS_TENANT)

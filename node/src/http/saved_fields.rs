@@ -20,7 +20,7 @@ use crate::app::SharedApp;
 /// `GET /logmesh/v1/fields`
 pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result<SortedJson<Vec<SavedField>>, Refused> {
     let (scope, table) = (caller.scope()?, app.policies.table());
-    let visible = SavedFields::of(&table).visible(&scope.tenants, scope.selector.as_deref());
+    let visible = SavedFields::of(&table).visible(&scope.tenants, scope.owner.as_deref());
     Ok(SortedJson(visible.into_iter().map(|(field, capture)| with_stages(field, &capture)).collect()))
 }
 

@@ -80,7 +80,7 @@ impl TailRequest {
         let Expr::Log(mut log) = expr else {
             return Err(Refused::bad_request("parameter query: must be a log query, not a metric query"));
         };
-        if let Some(selector) = &caller.grant().selector {
+        if let Some(selector) = caller.grant().streams() {
             let selector = logql::parse_selector(selector).map_err(|error| bad(&error))?;
             log.selector.matchers.extend_from_slice(&selector.selector().matchers);
         }

@@ -68,7 +68,7 @@ fn show(grant: &Grant) -> tokens::Grant {
             Tenants::Only(tenants) => Some(tenants.iter().cloned().collect()),
         },
         rights: grant.rights.iter().map(|right| right.name().to_owned()).collect(),
-        selector: grant.selector.clone(),
+        selector: grant.streams().cloned(),
         expires: grant.expires.map(rfc3339),
     }
 }
@@ -94,6 +94,7 @@ fn read_grant(params: &Params, id: &str, now: Timestamp) -> Result<Grant, Refuse
     Ok(Grant {
         name: name.to_owned(),
         id: Some(id.to_owned()),
+        joined: None,
         tenants: read_tenants(params, &rights)?,
         selector: selector.map_err(Refused::bad_request)?,
         rights,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::iter::once;
 
 use logmesh_api::hosts::ALL_TENANTS as ALL;
+use logmesh_logql::{MatchOp, Matcher, Selector, parse_selector};
 
 use crate::auth::grant::parse_entry;
 use crate::auth::{Grant, Right, Rule, Tenants};
@@ -21,7 +22,7 @@ impl Roles {
     /// Returns a grant with the right that `rule` needs, or else with another one. Returns `None` if `values` give no right.
     ///
     /// A grant has one selector for all its tenants, so a person can have several to choose from. This takes the first that
-    /// covers the `wanted` tenants, beginning with the one without a selector.
+    /// covers the `wanted` tenants, beginning with the one without a selector. A reader also gets the streams of the others.
     pub(super) fn select(&self, values: &[&str], rule: Rule, wanted: &[&str]) -> Option<Grant> {
         let held: Vec<&Grant> = self.0.iter().filter(|role| values.contains(&role.name.as_str())).collect();
         let needed = match rule {
@@ -32,10 +33,54 @@ impl Roles {
         let right = [Right::Admin, needed].into_iter().chain(RIGHTS).find(has_role)?;
         let selectors =
             held.iter().filter(|role| role.rights.contains(&right)).filter_map(|role| role.selector.as_ref());
-        let mut grants =
-            once(None).chain(selectors.map(Some)).filter_map(|selector| grant_with(&held, right, selector));
-        grants.clone().find(|grant| wanted.iter().all(|tenant| grant.covers(tenant))).or_else(|| grants.next())
+        let grants = once(None).chain(selectors.map(Some)).filter_map(|selector| grant_with(&held, right, selector));
+        let mut seen = BTreeSet::new();
+        let grants = Vec::from_iter(grants.filter(|grant| seen.insert(grant.selector.clone())));
+        let first = grants.iter().find(|grant| wanted.iter().all(|tenant| grant.covers(tenant))).or(grants.first())?;
+        let joined = (right == Right::Read).then(|| with_streams_of(first, &grants, wanted)).flatten();
+        Some(joined.unwrap_or_else(|| first.clone()))
     }
+}
+
+/// Returns `first` for the `wanted` tenants, with the streams that `all` give for each of them. `None` if they add none.
+fn with_streams_of(first: &Grant, all: &[Grant], wanted: &[&str]) -> Option<Grant> {
+    let named = Tenants::Only(wanted.iter().map(|tenant| (*tenant).to_owned()).collect());
+    let tenants = if wanted.is_empty() { first.tenants.clone() } else { named };
+    let selector_of = |grant: &Grant| {
+        let has_tenants = match (&grant.tenants, &tenants) {
+            (Tenants::All, _) => true,
+            (Tenants::Only(_), Tenants::All) => false,
+            (Tenants::Only(granted), Tenants::Only(needed)) => granted.is_superset(needed),
+        };
+        Some(parse_selector(grant.selector.as_ref().filter(|_| has_tenants)?).ok()?.selector().clone())
+    };
+    let own = selector_of(first)?;
+    let others = all.iter().filter_map(selector_of).filter(|other| *other != own);
+    let joined = others.fold(own.clone(), |one, other| union(&one, &other).unwrap_or(one));
+    (joined != own).then(|| Grant { tenants, joined: Some(joined.to_string()), ..first.clone() })
+}
+
+/// Returns the selector for exactly the streams of both, if one contains the other or they differ in the values of one label.
+fn union(one: &Selector, other: &Selector) -> Option<Selector> {
+    let (mut shared, own): (Vec<_>, Vec<_>) = one.matchers.iter().cloned().partition(|it| other.matchers.contains(it));
+    let others = Vec::from_iter(other.matchers.iter().filter(|it| !one.matchers.contains(it)));
+    let regex = |matcher: &Matcher| match matcher.op {
+        MatchOp::Equal => Some(regex::escape(&matcher.value)),
+        // Neither a quotation nor a flag such as `(?i)` may reach the other alternative.
+        MatchOp::Match if matcher.value.contains("\\Q") => None,
+        MatchOp::Match if matcher.value.contains("(?") => Some(format!("(?:{})", matcher.value)),
+        MatchOp::Match => Some(matcher.value.clone()),
+        MatchOp::NotEqual | MatchOp::NotMatch => None,
+    };
+    match (&own[..], &others[..]) {
+        ([], _) | (_, []) => {}
+        ([own], [other]) if own.name == other.name => {
+            let value = format!("{}|{}", regex(own)?, regex(other)?);
+            shared.push(Matcher { name: own.name.clone(), op: MatchOp::Match, value });
+        }
+        _ => return None,
+    }
+    Some(Selector { matchers: shared })
 }
 
 /// Returns the tenants for whose streams within `selector` the roles give `right`, and all rights that hold for these streams.
@@ -56,7 +101,7 @@ fn grant_with(held: &[&Grant], right: Right, selector: Option<&String>) -> Optio
     let rights = RIGHTS.into_iter().filter(|right| covers(tenants_of(*right))).collect();
     let tenants =
         if named.contains(ALL) { Tenants::All } else { Tenants::Only(named.into_iter().map(str::to_owned).collect()) };
-    Some(Grant { name: String::new(), id: None, tenants, rights, selector: selector.cloned(), expires: None })
+    Some(Grant { tenants, rights, selector: selector.cloned(), ..Grant::admin("") })
 }
 
 /// All rights, in the order in which they stand in for one that a person lacks.

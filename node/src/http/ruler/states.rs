@@ -84,7 +84,7 @@ async fn add_matching(app: &App, groups: &mut [GroupStatus]) {
 async fn statuses(app: &App, caller: Caller, params: &Params) -> Result<Vec<GroupStatus>, Refused> {
     let (scope, ruler) = (scope(app, caller, params).await?, &app.alerts.ruler);
     let (namespaces, names) = (values(params, "file"), values(params, "rule_group"));
-    let mut groups = ruler.groups(&scope.tenants, scope.selector.as_deref());
+    let mut groups = ruler.groups(&scope.tenants, scope.owner.as_deref());
     groups.retain(|group| is_among(&namespaces, &group.stored.namespace) && is_among(&names, &group.stored.spec.name));
     Ok(ruler.statuses(&app.alerts.duties, groups).await)
 }
