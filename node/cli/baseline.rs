@@ -79,6 +79,9 @@ struct Save {
     /// Fields to leave out, separated by commas
     #[arg(long, value_name = "FIELDS")]
     ignore: Vec<String>,
+    /// Count one entry or row for each value of this field, such as user_id. Comparisons then do the same
+    #[arg(long, value_name = "FIELD")]
+    unit: Option<String>,
     /// Replace the baseline with this name. `logmesh undo` brings it back
     #[arg(long)]
     replace: bool,
@@ -102,10 +105,11 @@ impl Save {
     fn run(self) -> Result<String, Failure> {
         let prefix = label_of(self.prefix.as_deref().unwrap_or_default().trim_end_matches(['_', '.']));
         let (fields, ignored) = (self.fields.join(","), self.ignore.join(","));
-        let choice = Choice::new(&fields, &ignored);
+        let choice = Choice::new(&fields, &ignored).with_unit(self.unit.as_deref());
         let mut parameters = vec![
             ("name", self.name.clone()),
             ("each", self.each.clone().unwrap_or_default()),
+            ("unit", self.unit.clone().unwrap_or_default()),
             ("prefix", prefix.clone()),
             ("fields", fields),
             ("ignore", ignored),
@@ -126,12 +130,15 @@ impl Save {
         let parameters: Vec<_> = parameters.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let (client, user) = (self.place.client(ANSWER_TIMEOUT)?, user());
         let answer = client.post(PATH, &parameters, &headers(&self.place, user.as_deref()), body.as_bytes())?;
-        let api::Saved { about: saved, outlines } =
+        let api::Saved { about: saved, outlines, repetition } =
             answer.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
+        repetition.iter().for_each(|repetition| warn(&printable(&repetition.advice("--unit"))));
+        let units = saved.unit.zip(saved.units).map(|(unit, units)| format!(", {} of {unit}", counted(units, "unit")));
+        let units = units.unwrap_or_default();
         let groups =
             saved.each.map(|each| format!(", {} of {each}", counted(saved.groups, "group"))).unwrap_or_default();
         let (lines, fields) = (human_count(saved.lines), counted(saved.fields, "field"));
-        let summary = printable(&format!("saved the baseline {}: {lines} lines, {fields}{groups}", saved.name));
+        let summary = printable(&format!("saved the baseline {}: {lines} lines, {fields}{units}{groups}", saved.name));
         let head = ["FIELD", "TYPE", "MISSING", "VALUES"].map(str::to_owned).to_vec();
         Ok(table(&Vec::from_iter([head].into_iter().chain(outlines.iter().map(row)))) + &summary)
     }
@@ -183,6 +190,7 @@ fn list(place: &Place, json: bool) -> Result<String, Failure> {
     let rows = all.into_iter().map(|one| {
         let groups = one.each.map_or_else(|| "-".to_owned(), |each| format!("{} of {each}", one.groups));
         let from = one.query.or(one.file).unwrap_or_default();
+        let from = one.unit.map(|unit| format!("{from}, by {unit}")).unwrap_or(from);
         [one.name, one.saved, human_count(one.lines), one.fields.to_string(), groups, from]
     });
     let head = ["NAME", "SAVED", "LINES", "FIELDS", "GROUPS", "FROM"].map(str::to_owned);
@@ -200,6 +208,6 @@ fn remove(place: &Place, name: &str, forever: bool) -> Result<String, Failure> {
 const VALUE_CHARACTERS_MAX: usize = 24;
 const EXAMPLES: &str = "\
 Examples:
-  logmesh baseline save training --file train.csv --ignore clicked --each country
+  logmesh baseline save training --file train.csv --ignore clicked --unit user_id --each country
   logmesh baseline save good-week '{app=\"ranker\"}' --since 7d
   logmesh compare '{app=\"ranker\"}' --saved training";

@@ -4,9 +4,11 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
-use logmesh::api::wording::{describe, measurement};
+use logmesh::api::wording::{describe, human_range, measured_field, measurement};
 use logmesh::config::parse_duration;
-use logmesh_analysis::compare::{Check, Drift, Finding, LINES_MIN, Measure, Report, SetSize, THRESHOLD, Verdict};
+use logmesh_analysis::compare::{
+    Check, Drift, Finding, LINES_MIN, Measure, Period as Range, Report, SetSize, THRESHOLD, Verdict,
+};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde::Deserialize;
 
@@ -49,6 +51,9 @@ pub(super) struct Compare {
     /// Compare only these fields, separated by commas. A final * matches any rest
     #[arg(long, value_name = "FIELDS")]
     fields: Vec<String>,
+    /// Count one entry for each value of this field, such as user_id. Without it, users who return cause false alarms
+    #[arg(long, value_name = "FIELD")]
+    unit: Option<String>,
     /// Judge a canary. Exit with code 0 if it passes, 5 if it fails, and 6 without enough data or a complete answer
     #[arg(long)]
     check: bool,
@@ -98,6 +103,7 @@ impl Compare {
             return self.print_drift(&client, &answer);
         }
         let reply: Reply<Report> = answer.json(&client)?;
+        self.check_unit(&reply.data)?;
         let text = if self.json { String::from_utf8_lossy(&answer.body).into_owned() } else { self.show(&reply.data) };
         writeln!(stdout(), "{}", text.trim_end())?;
         reply.data.unmatched.iter().for_each(|name| warn(&printable(&name.to_string())));
@@ -111,6 +117,7 @@ impl Compare {
             return Err(Failure::NotDone(why.to_owned()));
         }
         let Reply::<Drift> { data, warnings } = answer.json(client)?;
+        self.check_unit(&data.report)?;
         let text = if self.json { String::from_utf8_lossy(&answer.body).into_owned() } else { self.show_drift(&data) };
         // A closed pipe must not change the exit code.
         say(&format!("{}\n", text.trim_end()));
@@ -122,6 +129,16 @@ impl Compare {
             Check::NotEnoughData if self.check => Exit::Undecided,
             Check::Pass | Check::Fail | Check::NotEnoughData => Exit::Done,
         })
+    }
+
+    /// Fails if the node has ignored the unit, and warns if one is needed.
+    fn check_unit(&self, report: &Report) -> Result<(), Failure> {
+        if self.unit.is_some() && report.range.is_none() {
+            return Err(Failure::NotDone("this node runs an older release, which lacks --unit".to_owned()));
+        }
+        let option = if self.saved.is_some() { "--unit of `logmesh baseline save`" } else { "--unit" };
+        report.repetition.iter().for_each(|repetition| warn(&printable(&repetition.advice(option))));
+        Ok(())
     }
 
     fn parameters(&self, now: Timestamp) -> Vec<(&'static str, String)> {
@@ -144,6 +161,7 @@ impl Compare {
             ("of", self.of.clone().unwrap_or_default()),
             ("saved", self.saved.clone().unwrap_or_default()),
             ("each", self.each.clone().unwrap_or_default()),
+            ("unit", self.unit.clone().unwrap_or_default()),
             ("fields", self.fields.join(",")),
             ("check", self.is_for_drift().to_string()),
             ("ignore", self.ignore.join(",")),
@@ -165,6 +183,11 @@ impl Compare {
         let [selection, baseline] = [report.selection, report.baseline].map(|size| human_count(size.lines));
         let of_baseline = self.saved.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
         let mut lines = vec![format!("{selection} entries, and {baseline} in the baseline{of_baseline}")];
+        lines.extend(ranges(report));
+        lines.extend(report.units.iter().map(|units| {
+            let [selection, baseline] = [units.selection, units.baseline].map(|count| human_count(count as u64));
+            format!("Compared one entry for each {}: {selection}, and {baseline} in the baseline", units.field)
+        }));
         let mut section = |title: String, findings: &[Finding]| {
             lines.extend((!findings.is_empty()).then_some(title));
             lines.extend(findings.iter().map(|finding| format!("{:>7.2}  {}", finding.score, describe(finding))));
@@ -187,7 +210,9 @@ impl Compare {
             (Check::Fail, true) => "fail",
             (Check::Pass, false) => "alike",
             (Check::Fail, false) => "drift",
-            (Check::NotEnoughData, _) if !report.unmatched.is_empty() => "no verdict",
+            (Check::NotEnoughData, _) if !report.unmatched.is_empty() || report.verdict == Verdict::Different => {
+                "no verdict"
+            }
             (Check::NotEnoughData, _) => "not enough data",
         };
         lines.push(format!("{verdict}: {}", drift.reason));
@@ -208,6 +233,10 @@ impl Compare {
         if [report.selection, report.baseline].iter().any(|size| size.examined < size.lines) {
             rows.push(sizes(|size| size.examined, "entries in the sample"));
         }
+        rows.extend(report.units.iter().map(|units| {
+            let [baseline, selection] = [units.baseline, units.selection].map(|count| human_count(count as u64));
+            vec![String::new(), baseline, selection, printable(&format!("units of {}", units.field))]
+        }));
         for finding in &report.findings {
             rows.push(row(format!("{:.2}", finding.score), "", finding));
             rows.extend(finding.with.iter().map(|with| row(String::new(), "  with ", with)));
@@ -215,14 +244,26 @@ impl Compare {
         let verdict = match report.verdict {
             Verdict::Different => String::new(),
             Verdict::Alike => "No difference exceeds both the threshold and what chance explains.".to_owned(),
+            Verdict::TooFewLines if report.units.is_some() => {
+                format!("Too few units: each set needs at least {LINES_MIN}.")
+            }
             Verdict::TooFewLines => format!("Too few entries: each set needs at least {LINES_MIN}."),
         };
-        format!("{}\n{verdict}", table(&rows))
+        let ranges = ranges(report).map(|ranges| printable(&ranges) + "\n").unwrap_or_default();
+        format!("{ranges}{}\n{verdict}", table(&rows))
     }
 }
 
+/// Names the time ranges. A node of an older release sends none.
+fn ranges(Report { range, baseline_range, .. }: &Report) -> Option<String> {
+    let show = |Range { start, end }: &Range| human_range(start, end);
+    let other = baseline_range.as_ref().filter(|_| baseline_range != range);
+    let other = other.map(|other| format!(", and the baseline {}", show(other))).unwrap_or_default();
+    Some(format!("Entries {}{other}", show(range.as_ref()?)))
+}
+
 fn row(score: String, prefix: &str, finding: &Finding) -> Vec<String> {
-    let Finding { field, measure, selection, baseline, .. } = finding;
+    let (Finding { measure, selection, baseline, .. }, field) = (finding, measured_field(finding));
     let what = match measure {
         Measure::Value { value } => format!("{prefix}{field}={value:?}"),
         Measure::Presence => format!("{prefix}any {field}"),
@@ -240,4 +281,4 @@ Examples:
   logmesh compare '{app=\"web\"}' --by service_version --of 1.8,1.9
   logmesh compare '{app=\"web\"} |= \"timeout\"' --baseline '{app=\"web\"}'
   logmesh compare '{app=\"ranker\"}' --saved training --each country
-  logmesh compare '{app=\"ranker\"}' --by service_version --of 1.8,1.9 --check";
+  logmesh compare '{app=\"ranker\"}' --by service_version --of 1.8,1.9 --unit user_id --check";

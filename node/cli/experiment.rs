@@ -46,6 +46,9 @@ pub(super) struct Experiment {
     split: Option<String>,
     #[command(flatten)]
     period: Period,
+    /// Decide by the usual test for a fixed sample. It needs fewer units, but is valid only once, at the planned end
+    #[arg(long = "final")]
+    is_final: bool,
     /// Exit with code 0 if all variants pass, 5 if one fails, and 6 if there is no verdict
     #[arg(long)]
     check: bool,
@@ -85,6 +88,9 @@ impl Experiment {
         }
         let answer = answer.accepted(&client).map_err(Failure::of_arguments)?;
         let Reply { data: report, warnings } = answer.json(&client)?;
+        if self.is_final && !report.is_final {
+            return Err(Failure::NotDone("this node runs an older release, which lacks --final".to_owned()));
+        }
         let text = if self.json { String::from_utf8_lossy(&answer.body).into_owned() } else { show::report(&report) };
         let written = writeln!(stdout(), "{}", text.trim_end());
         report.notes.iter().for_each(|note| warn(&printable(&note.text)));
@@ -108,7 +114,7 @@ impl Experiment {
             return Err(Failure::Usage("--check needs an --outcome".to_owned()));
         }
         parameters.extend(outcomes.into_iter().chain(self.period.parameters()));
-        parameters.push(("strict", self.strict.to_string()));
+        parameters.extend([("final", self.is_final.to_string()), ("strict", self.strict.to_string())]);
         Ok(parameters)
     }
 }

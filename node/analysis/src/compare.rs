@@ -25,6 +25,7 @@ mod statistics;
 #[cfg(test)]
 mod tests;
 mod trials;
+mod units;
 mod unmatched;
 
 use std::collections::BTreeSet;
@@ -42,6 +43,7 @@ pub use outline::{Outline, Reading};
 pub use profile::Profile;
 pub use runner::{SampleRunner, SampleScan};
 pub use sample::{SampleLimit, Samples};
+pub use units::{Repetition, Units};
 pub use unmatched::{Parameter, Unmatched};
 
 /// The request that a coordinator sends to each node.
@@ -91,23 +93,57 @@ pub struct Report {
     /// The names in the request that select nothing, or only one of several keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmatched: Vec<Unmatched>,
+    /// The units of which one line each was compared, if there is a unit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub units: Option<Units>,
+    /// An id that repeats in lines that count as independent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repetition: Option<Repetition>,
+    /// The time range of the selection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub range: Option<Period>,
+    /// The time range of the baseline, unless it comes from a file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub baseline_range: Option<Period>,
+}
+
+/// A time range, in RFC 3339.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[schemars(rename = "ComparisonPeriod")]
+pub struct Period {
+    /// The start.
+    pub start: String,
+    /// The end.
+    pub end: String,
 }
 
 impl Report {
     /// Finds the differences in the chosen fields whose score exceeds `threshold` and that chance does not explain.
     pub fn new(samples: &Samples, threshold: f64, choice: &Choice) -> Self {
-        let [selection, baseline] = samples.sizes();
-        if selection.examined.min(baseline.examined) < LINES_MIN as u64 {
-            let (findings, unmatched) = Default::default();
-            return Self { verdict: Verdict::TooFewLines, selection, baseline, findings, unmatched };
+        let mut report = Self::empty(samples.sizes());
+        if report.selection.examined.min(report.baseline.examined) < LINES_MIN as u64 {
+            return report;
         }
-        let mut table = columns::Table::new(samples);
-        let mut unmatched = choice.unmatched(&table.names(), None);
-        unmatched.extend(keys::shared(samples, |name| choice.allows(name) || choice.divides(name)));
+        let observed = units::Observations::new(samples, choice);
+        let mut table = columns::Table::new(&observed.samples);
+        report.unmatched = choice.unmatched(&table.names(), None);
+        report.unmatched.extend(keys::shared(samples, |name| choice.allows(name) || choice.divides(name)));
+        report.unmatched.extend(observed.unmatched.clone());
+        (report.units, report.repetition) = (observed.units(None), observed.repetition(&table, choice));
+        if observed.samples.sizes().iter().any(|size| size.examined < LINES_MIN as u64) {
+            return report;
+        }
         table.columns.retain(|column| choice.allows(column.name));
-        let findings = findings::find(&table, threshold);
-        let verdict = if findings.is_empty() { Verdict::Alike } else { Verdict::Different };
-        Self { verdict, selection, baseline, findings, unmatched }
+        report.findings = findings::find(&table, threshold);
+        report.unmatched.extend(observed.withdraw_explained(None, [&mut report.findings]));
+        report.verdict = if report.findings.is_empty() { Verdict::Alike } else { Verdict::Different };
+        report
+    }
+
+    fn empty([selection, baseline]: [SetSize; 2]) -> Self {
+        let (findings, unmatched, units, repetition, range, baseline_range) = Default::default();
+        let verdict = Verdict::TooFewLines;
+        Self { verdict, selection, baseline, findings, unmatched, units, repetition, range, baseline_range }
     }
 }
 
@@ -149,6 +185,9 @@ pub struct Finding {
     pub selection: f64,
     /// The measurement of the baseline.
     pub baseline: f64,
+    /// The usual numbers of a field that mostly has these, such as 0. The measurements and the score leave them out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub besides: Vec<f64>,
     /// The population stability index.
     pub score: f64,
     /// Further differences on nearly the same lines.

@@ -1,6 +1,6 @@
 //! Saved baselines of comparisons.
 
-use logmesh_analysis::compare::Outline;
+use logmesh_analysis::compare::{Outline, Repetition};
 use serde::{Deserialize, Serialize};
 
 /// A saved baseline, without its distributions. [`LIST_PATH`] answers with a list of them.
@@ -37,6 +37,10 @@ pub struct Baseline {
     pub each: Option<String>,
     /// Number of groups.
     pub groups: usize,
+    /// The field of which one line for each value counts.
+    pub unit: Option<String>,
+    /// Number of its values in the sample.
+    pub units: Option<usize>,
 }
 
 /// The answer to a request that saves a baseline.
@@ -48,6 +52,9 @@ pub struct Saved {
     pub about: Baseline,
     /// How its fields were read.
     pub outlines: Vec<Outline>,
+    /// An id that repeats, if there is no unit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repetition: Option<Repetition>,
 }
 
 /// The route that lists the baselines.

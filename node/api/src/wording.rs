@@ -40,6 +40,13 @@ pub fn human_duration(duration: Duration) -> String {
     }
 }
 
+/// Returns `from START to END` for two times in RFC 3339, without the fractions of their seconds.
+pub fn human_range(start: &str, end: &str) -> String {
+    let [start, end] =
+        [start, end].map(|time| time.split_once('.').map_or(time.to_owned(), |(it, _)| format!("{it}Z")));
+    format!("from {start} to {end}")
+}
+
 /// Quotes a text for a shell.
 pub fn shell_word(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
@@ -47,7 +54,7 @@ pub fn shell_word(text: &str) -> String {
 
 /// Returns a finding of a comparison as a sentence.
 pub fn describe(finding: &Finding) -> String {
-    let Finding { field, change, measure, selection, baseline, .. } = finding;
+    let (Finding { change, measure, selection, baseline, .. }, field) = (finding, measured_field(finding));
     let [now, before] = [selection, baseline].map(|number| measurement(measure, *number));
     let sentence = match measure {
         Measure::Value { value } => format!("{field}={value:?} is in {now} of the lines, and was in {before}"),
@@ -72,6 +79,14 @@ pub fn describe(finding: &Finding) -> String {
         Some(Change::ChangedType) => "changed type",
     };
     format!("{kind}: {sentence}")
+}
+
+/// Returns the field of a finding, and the usual numbers that its measurements leave out.
+pub fn measured_field(Finding { field, besides, .. }: &Finding) -> String {
+    match Vec::from_iter(besides.iter().map(f64::to_string)).join(", ") {
+        usual if usual.is_empty() => field.clone(),
+        usual => format!("{field} (besides {usual})"),
+    }
 }
 
 /// Returns a measurement of a comparison with its unit.

@@ -1,18 +1,20 @@
 //! Prints the report of an experiment as one table for each outcome.
 
-use logmesh::api::wording::human_count;
+use logmesh::api::wording::{human_count, human_range};
 use logmesh_experiment::{Better, Estimate, Finding, Measure, Outcome, Report, Tolerance, Variant};
 
 use crate::output::{printable, table};
 
-/// Returns the tables, the check of the split and the verdict.
+/// Returns the time range, the tables, the check of the split and the verdict.
 pub(super) fn report(report: &Report) -> String {
-    let mut text = String::new();
+    let range = report.start.as_ref().zip(report.end.as_ref()).map(|(start, end)| human_range(start, end));
+    let mut text = range.map(|range| format!("Lines {}\n", printable(&range))).unwrap_or_default();
+    let legend = if report.is_final { FINAL_LEGEND } else { LEGEND };
     if !report.variants.is_empty() {
         for (at, outcome) in report.outcomes.iter().enumerate() {
             text += &format!("{}\n{}\n", heading(at, outcome), variants(report, Some(at)));
         }
-        text += &if report.outcomes.is_empty() { variants(report, None) + "\n" } else { LEGEND.to_owned() };
+        text += &if report.outcomes.is_empty() { variants(report, None) + "\n" } else { legend.to_owned() };
     }
     if let Some(split) = report.split {
         let result = if split.matches { "as intended" } else { "NOT as intended" };
@@ -47,7 +49,8 @@ fn variants(report: &Report, outcome: Option<usize>) -> String {
     let is_rate = outcome.is_some_and(|at| report.outcomes[at].measure == Measure::Rate);
     let mut headings = vec!["GROUP", "VARIANT", "UNITS"];
     if outcome.is_some() {
-        headings.extend([if is_rate { "RATE" } else { "MEAN" }, "DIFFERENCE", "95% INTERVAL", "SEQUENCE", "FINDING"]);
+        let deciding = if report.is_final { "FINAL TEST" } else { "SEQUENCE" };
+        headings.extend([if is_rate { "RATE" } else { "MEAN" }, "DIFFERENCE", "95% INTERVAL", deciding, "FINDING"]);
     }
     let mut rows = vec![Vec::from_iter(headings.into_iter().map(str::to_owned))];
     let mut add = |group: &str, variant: &Variant| {
@@ -85,16 +88,18 @@ fn cells(estimate: &Estimate, is_rate: bool) -> Vec<String> {
         Finding::Better => "better",
         Finding::Worse => "worse",
         Finding::WithinTolerance => "within tolerance",
+        Finding::Undecided if difference.shows_harm => "may be worse",
         Finding::Undecided => "undecided",
     };
     cells.extend([
         signed(difference.value) + if is_rate { " points" } else { "" },
         interval(difference.interval),
-        difference.sequence.map_or("-".to_owned(), interval),
+        difference.final_interval.or(difference.sequence).map_or("-".to_owned(), interval),
         finding.to_owned(),
     ]);
     cells
 }
 
+const FINAL_LEGEND: &str = "The final test corrects the 95% interval for several variants, and decides.\n";
 const LEGEND: &str =
     "The 95% interval holds for one look. The confidence sequence holds however often you look, and decides.\n";

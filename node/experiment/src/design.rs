@@ -19,6 +19,8 @@ pub struct Design {
     pub control: Option<String>,
     /// The intended split, unless it is even.
     pub split: Option<Split>,
+    /// Whether this is the only look, so that the test for a fixed sample decides.
+    pub is_final: bool,
 }
 
 /// A goal or a guardrail.

@@ -34,10 +34,12 @@ impl Names {
         Ok(at as u8)
     }
 
-    /// Returns whether the name of one group sorts before that of another. Numbers differ between runs, and names do not.
-    pub(crate) fn precedes(&self, one: u8, other: u8) -> bool {
-        let groups = &self.0.lock()[GROUPS];
-        groups.get(usize::from(one)) < groups.get(usize::from(other))
+    /// Returns whether the names of one variant and group sort before those of another pair. Numbers differ between runs, and
+    /// names do not.
+    pub(crate) fn precedes(&self, one: [u8; 2], other: [u8; 2]) -> bool {
+        let lists = self.0.lock();
+        let names = |pair: [u8; 2]| [VARIANTS, GROUPS].map(|list| lists[list].get(usize::from(pair[list])));
+        names(one) < names(other)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Judges the variants of an experiment. The report is the answer of the route, so fields may only be added.
 
+mod contrast;
 mod doubts;
 mod notes;
 
@@ -7,11 +8,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use self::contrast::Contrast;
 use self::doubts::Doubt;
 use crate::coverage::Coverage;
-use crate::design::{Better, Design, Measure, Outcome, Split, Tolerance};
+use crate::design::{Design, Measure, Outcome, Split};
 use crate::events::Defect;
-use crate::statistics::{Sample, chi_squared, newcombe, sequence, student, welch, wilson};
+use crate::statistics::{ALPHA, Sample, chi_squared, student, wilson};
 
 /// The result of the join.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +24,8 @@ pub struct Counts {
     pub groups: BTreeMap<String, BTreeMap<String, Arm>>,
     /// The number of units that saw several variants.
     pub mixed_units: u64,
+    /// The variants if these units count in the first one that they saw. Empty if there are none.
+    pub with_mixed_units: BTreeMap<String, Arm>,
     /// The number of lines that are left out, by source and defect. Source 0 is the exposure, and the outcomes follow.
     pub defects: BTreeMap<(usize, Defect), u64>,
     /// The use of the lines of each outcome.
@@ -50,8 +54,15 @@ pub struct Report {
     pub verdict: Verdict,
     /// The verdict in words.
     pub summary: String,
-    /// The name of the confidence sequence.
+    /// The name of the method that decides.
     pub method: String,
+    /// Whether the test for a fixed sample decides, which is valid once.
+    #[serde(rename = "final")]
+    pub is_final: bool,
+    /// The start of the time range, in RFC 3339.
+    pub start: Option<String>,
+    /// Its end.
+    pub end: Option<String>,
     /// The query for exposures.
     pub exposure: String,
     /// The variant with which the others are compared.
@@ -79,7 +90,7 @@ pub struct Report {
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "ExperimentVerdict")]
 pub enum Verdict {
-    /// The goal is better or within its tolerance, no guardrail is worse, and those with a tolerance are within it.
+    /// The goal is better or within its tolerance, guardrails with a tolerance are within it, and no other shows harm.
     Pass,
     /// An outcome is worse.
     Fail,
@@ -110,6 +121,10 @@ pub struct Variant {
     pub intended_share: f64,
     /// `None` for the control and within groups.
     pub verdict: Option<Verdict>,
+    /// The verdict if units in several variants count in their first. `None` unless it differs, which prevents a verdict.
+    pub verdict_with_mixed_units: Option<Verdict>,
+    /// An estimate of the further units, in all variants together, that decide the first open outcome if its values stay.
+    pub units_needed: Option<u64>,
     /// The result for each outcome.
     pub outcomes: Vec<Estimate>,
 }
@@ -142,8 +157,14 @@ pub struct Difference {
     pub p_value: Option<f64>,
     /// The interval of the confidence sequence, if both variants have enough units.
     pub sequence: Option<[f64; 2]>,
-    /// The conclusion from the sequence.
+    /// The interval of a final test, corrected for several variants. It decides in place of the sequence.
+    pub final_interval: Option<[f64; 2]>,
+    /// The conclusion from the interval that decides.
     pub finding: Finding,
+    /// The greatest loss within that interval, or 0.
+    pub possible_loss: Option<f64>,
+    /// Whether a guardrail without a tolerance looks worse, which prevents a pass even without a finding.
+    pub shows_harm: bool,
 }
 
 /// The conclusion about one outcome of a variant.
@@ -194,8 +215,9 @@ struct Judge<'a> {
     doubts: &'a [Option<Doubt<'a>>],
     control: Option<&'a str>,
     shares: &'a BTreeMap<&'a str, f64>,
-    /// The chance that one sequence ever misses.
+    /// The chance that an interval that decides misses.
     alpha: f64,
+    is_final: bool,
     /// Whether the data can be trusted.
     decides: bool,
 }
@@ -210,24 +232,29 @@ impl Report {
             SplitCheck { p_value, matches: p_value >= SPLIT_P_VALUE_MIN }
         });
         let control = named_control(design, counts).or_else(|| guessed_control(counts));
-        // All sequences hold together (Bonferroni).
-        let alpha = ALPHA / (shares.len().saturating_sub(1) * design.outcomes.len()).max(1) as f64;
+        // All sequences hold together (Bonferroni). A final test is the usual one, so only its variants share the error.
+        let (outcomes, is_final) = (&design.outcomes[..], design.is_final);
+        let alpha = ALPHA / (shares.len().saturating_sub(1) * if is_final { 1 } else { outcomes.len() }).max(1) as f64;
         let doubts =
             Vec::from_iter(design.outcomes.iter().enumerate().map(|(at, outcome)| Doubt::of(counts, at, outcome)));
         let decides = !counts.is_incomplete
             && counts.alike_variants.is_none()
             && !doubts.iter().flatten().any(|doubt| doubt.prevents_any_verdict())
             && split.is_some_and(|split| split.matches);
-        let judge = Judge { outcomes: &design.outcomes, doubts: &doubts, control, shares: &shares, alpha, decides };
-        let mut variants = judge.variants(&counts.variants);
-        for variant in variants.iter_mut().filter(|variant| Some(&*variant.name) != control) {
-            variant.verdict = Some(judge.verdict(variant));
+        let judge = Judge { outcomes, doubts: &doubts, control, shares: &shares, alpha, is_final, decides };
+        let mut variants = judge.judged(&counts.variants);
+        for other in judge.judged(&counts.with_mixed_units) {
+            variants
+                .iter_mut()
+                .filter(|variant| variant.name == other.name)
+                .for_each(|variant| variant.limit_to(&other));
         }
         let within = Judge { alpha: alpha / counts.groups.len().max(1) as f64, ..judge };
         let group = |(name, arms): (&String, _)| Group { name: name.clone(), variants: within.variants(arms) };
         let mut report = Self {
             verdict: verdict_of_all(&variants),
-            method: METHOD.to_owned(),
+            method: if is_final { FINAL_METHOD } else { METHOD }.to_owned(),
+            is_final,
             exposure: design.exposure.clone(),
             control: control.map(str::to_owned),
             winner: judge.winner(&variants),
@@ -244,13 +271,49 @@ impl Report {
     }
 }
 
+impl Variant {
+    /// Withdraws the claims that do not also hold for `other`, which includes the units in several variants. A variant can
+    /// cause these, so leaving them out can favour it.
+    fn limit_to(&mut self, other: &Self) {
+        if self.verdict != other.verdict {
+            (self.verdict, self.verdict_with_mixed_units) = (Some(Verdict::NotEnoughData), other.verdict);
+        }
+        if self.verdict == Some(Verdict::Fail) {
+            return;
+        }
+        for (estimate, other) in self.outcomes.iter_mut().zip(&other.outcomes) {
+            let Some((ours, theirs)) = estimate.difference.as_mut().zip(other.difference) else { continue };
+            ours.possible_loss = ours.possible_loss.map(|loss| loss.max(theirs.possible_loss.unwrap_or(0.0)));
+            ours.finding = match [ours.finding, theirs.finding] {
+                [one, other] if one == other => one,
+                both if both.contains(&Finding::Worse) || both.contains(&Finding::Undecided) => Finding::Undecided,
+                _ => Finding::WithinTolerance,
+            };
+        }
+    }
+}
+
 impl Estimate {
+    fn shows_harm(&self) -> bool {
+        self.difference.is_some_and(|difference| difference.shows_harm)
+    }
+
     fn finding(&self) -> Finding {
         self.difference.map_or(Finding::Undecided, |difference| difference.finding)
     }
 }
 
 impl Judge<'_> {
+    /// Returns the variants with their verdicts.
+    fn judged(&self, arms: &BTreeMap<String, Arm>) -> Vec<Variant> {
+        let mut variants = self.variants(arms);
+        for variant in variants.iter_mut().filter(|variant| Some(&*variant.name) != self.control) {
+            variant.verdict = Some(self.verdict(variant));
+            variant.units_needed = self.units_needed(variant, arms);
+        }
+        variants
+    }
+
     fn variants(&self, arms: &BTreeMap<String, Arm>) -> Vec<Variant> {
         let variant = |(name, arm): (&String, &Arm)| {
             let control = self.control.filter(|control| control != name).and_then(|control| arms.get(control));
@@ -259,7 +322,7 @@ impl Judge<'_> {
             };
             let outcomes = (0..self.outcomes.len()).zip(&arm.outcomes).map(estimate).collect();
             let intended_share = self.shares.get(name.as_str()).copied().unwrap_or_default();
-            Variant { name: name.clone(), units: arm.units, intended_share, verdict: None, outcomes }
+            Variant { name: name.clone(), units: arm.units, intended_share, outcomes, ..Variant::default() }
         };
         let mut variants = Vec::from_iter(arms.iter().map(variant));
         variants.sort_by_key(|variant| Some(&*variant.name) != self.control);
@@ -280,28 +343,27 @@ impl Judge<'_> {
 
     fn difference(&self, at: usize, control: Sample, other: Sample) -> Difference {
         let outcome = &self.outcomes[at];
-        let ((interval, p_value), samples) = match outcome.measure {
-            Measure::Rate => (newcombe(control, other), [control.smoothed(), other.smoothed()]),
-            Measure::Sum | Measure::Mean => (welch(control, other), [control, other]),
-        };
-        let sequence =
-            (control.count.min(other.count) >= UNITS_MIN).then(|| sequence(samples[0], samples[1], self.alpha));
-        let tolerated = outcome.tolerance.map(|tolerance| match tolerance {
-            Tolerance::Relative(fraction) => fraction * control.mean.abs(),
-            Tolerance::Absolute(loss) => loss,
-        });
-        let gain =
-            sequence.map(|[low, high]| if outcome.better == Better::Higher { [low, high] } else { [-high, -low] });
-        let finding = match gain.filter(|_| self.decides) {
-            Some([_, most]) if most < -tolerated.unwrap_or(0.0) => Finding::Worse,
-            Some(_) if self.doubts[at].is_some_and(|doubt| doubt != Doubt::FewValues) => Finding::Undecided,
-            Some([least, _]) if least > 0.0 => Finding::Better,
-            Some([least, _]) if tolerated.is_some_and(|loss| least > -loss) => Finding::WithinTolerance,
-            Some(_) | None => Finding::Undecided,
-        };
-        let value = other.mean - control.mean;
-        let relative = (control.mean != 0.0).then(|| value / control.mean.abs());
-        Difference { value, relative, interval, p_value, sequence, finding }
+        let found = Contrast { outcome, control, other, alpha: self.alpha }.difference(self.is_final);
+        let is_in_doubt = self.doubts[at].is_some_and(|doubt| doubt != Doubt::FewValues);
+        let holds = self.decides && (found.finding == Finding::Worse || !is_in_doubt);
+        Difference {
+            finding: if holds { found.finding } else { Finding::Undecided },
+            shows_harm: found.shows_harm && at > 0 && outcome.tolerance.is_none(),
+            ..found
+        }
+    }
+
+    fn units_needed(&self, variant: &Variant, arms: &BTreeMap<String, Arm>) -> Option<u64> {
+        let is_waiting = self.decides && !self.is_final && variant.verdict == Some(Verdict::NotEnoughData);
+        let at =
+            first_open(self.outcomes, self.doubts, variant).filter(|at| is_waiting && self.doubts[*at].is_none())?;
+        let sample = |name: &str| arms.get(name)?.outcomes.get(at).copied();
+        let (control, other) = (sample(self.control?)?, sample(&variant.name)?);
+        let growth = Contrast { outcome: &self.outcomes[at], control, other, alpha: self.alpha }.growth_needed()?;
+        let units = (growth - 1.0) * arms.values().map(|arm| arm.units).sum::<u64>() as f64;
+        // More than two digits would feign precision.
+        let step = 10_f64.powf((units.log10().floor() - 1.0).max(0.0));
+        Some(((units / step).ceil() * step) as u64)
     }
 
     fn verdict(&self, variant: &Variant) -> Verdict {
@@ -322,10 +384,12 @@ impl Judge<'_> {
     }
 }
 
-/// Returns the first outcome of a variant that needs a finding and has none: the goal, a guardrail with a tolerance, or one
-/// in doubt.
+/// Returns the first outcome of a variant that needs a finding and has none: the goal, a guardrail with a tolerance, one
+/// that shows harm, or one in doubt.
 fn first_open(outcomes: &[Outcome], doubts: &[Option<Doubt<'_>>], variant: &Variant) -> Option<usize> {
-    let is_needed = |at: usize| at == 0 || outcomes[at].tolerance.is_some() || doubts[at].is_some();
+    let is_needed = |at: usize| {
+        at == 0 || outcomes[at].tolerance.is_some() || doubts[at].is_some() || variant.outcomes[at].shows_harm()
+    };
     (0..variant.outcomes.len()).find(|at| is_needed(*at) && variant.outcomes[*at].finding() == Finding::Undecided)
 }
 
@@ -367,11 +431,10 @@ fn guessed_control(counts: &Counts) -> Option<&str> {
 
 /// Minimum units of a variant for a verdict. A guess: the sequence relies on the central limit theorem.
 pub const UNITS_MIN: u64 = 100;
-/// The chance that any sequence of an experiment ever misses.
-const ALPHA: f64 = 0.05;
 /// The usual limit for a mismatch of the sample ratio.
 const SPLIT_P_VALUE_MIN: f64 = 0.001;
 const METHOD: &str = "asymptotic confidence sequence (Gaussian mixture), 95 %";
+const FINAL_METHOD: &str = "Newcombe's or Welch's interval for one look, 95 % for all variants together (Bonferroni)";
 #[rustfmt::skip]
 const CONTROLS: &[&str] = &[
     "control", "baseline", "stable", "current", "champion", "old", "off", "false", "default", "holdout", "original", "legacy",

@@ -35,19 +35,29 @@ impl Sample {
 
 /// Returns Wilson's 95 % interval for a rate.
 pub(crate) fn wilson(sample: Sample) -> Interval {
-    let (rate, prior) = (sample.mean, Z * Z / sample.size());
+    wilson_with(sample, Z)
+}
+
+fn wilson_with(sample: Sample, z: f64) -> Interval {
+    let (rate, prior) = (sample.mean, z * z / sample.size());
     let radius = (prior * rate * (1.0 - rate) + prior * prior / 4.0).sqrt();
     around(rate + prior / 2.0, radius).map(|limit| (limit / (1.0 + prior)).clamp(0.0, 1.0))
 }
 
 /// Returns Student's 95 % interval for a mean of at least two numbers.
 pub(crate) fn student(sample: Sample) -> Interval {
-    around(sample.mean, critical(t(sample.size() - 1.0)) * sample.error_squared().sqrt())
+    around(sample.mean, critical(t(sample.size() - 1.0), ALPHA) * sample.error_squared().sqrt())
 }
 
 /// Returns Newcombe's 95 % interval for the difference of two rates, and the p-value of the pooled z-test.
 pub(crate) fn newcombe(control: Sample, other: Sample) -> (Interval, Option<f64>) {
-    let ([control_low, control_high], [low, high]) = (wilson(control), wilson(other));
+    newcombe_at(control, other, ALPHA)
+}
+
+/// Like [`newcombe`], with an interval that misses with the chance `alpha`.
+pub(crate) fn newcombe_at(control: Sample, other: Sample, alpha: f64) -> (Interval, Option<f64>) {
+    let z = Normal::standard().inverse_cdf(1.0 - alpha / 2.0);
+    let ([control_low, control_high], [low, high]) = (wilson_with(control, z), wilson_with(other, z));
     let difference = other.mean - control.mean;
     let below = (other.mean - low).hypot(control_high - control.mean);
     let above = (high - other.mean).hypot(control.mean - control_low);
@@ -59,13 +69,18 @@ pub(crate) fn newcombe(control: Sample, other: Sample) -> (Interval, Option<f64>
 
 /// Returns Welch's 95 % interval for the difference of two means of at least two numbers each, and its p-value.
 pub(crate) fn welch(control: Sample, other: Sample) -> (Interval, Option<f64>) {
+    welch_at(control, other, ALPHA)
+}
+
+/// Like [`welch`], with an interval that misses with the chance `alpha`.
+pub(crate) fn welch_at(control: Sample, other: Sample, alpha: f64) -> (Interval, Option<f64>) {
     let (difference, squared) = (other.mean - control.mean, control.error_squared() + other.error_squared());
     if squared <= 0.0 {
         return ([difference; 2], None);
     }
     let part = |sample: Sample| (sample.error_squared() / squared).powi(2) / (sample.size() - 1.0);
     let (t, error) = (t(1.0 / (part(control) + part(other))), squared.sqrt());
-    (around(difference, critical(t) * error), Some(2.0 * t.sf(difference.abs() / error)))
+    (around(difference, critical(t, alpha) * error), Some(2.0 * t.sf(difference.abs() / error)))
 }
 
 /// Returns the p-value of Pearson's test of at least two counts, each with its intended share.
@@ -98,16 +113,18 @@ fn around(middle: f64, radius: f64) -> Interval {
     [middle - radius, middle + radius]
 }
 
-/// Returns the 97.5th percentile. The library's has only four digits, which a step of Newton's method doubles.
-fn critical(t: StudentsT) -> f64 {
-    let rough = t.inverse_cdf(0.975);
-    rough + (t.sf(rough) - 0.025) / t.pdf(rough)
+/// Returns the limit of a two-sided test. The library's has only four digits, which a step of Newton's method doubles.
+fn critical(t: StudentsT, alpha: f64) -> f64 {
+    let rough = t.inverse_cdf(1.0 - alpha / 2.0);
+    rough + (t.sf(rough) - alpha / 2.0) / t.pdf(rough)
 }
 
 fn t(freedom: f64) -> StudentsT {
     StudentsT::new(0.0, 1.0, freedom.min(FREEDOM_MAX)).expect("there are two numbers")
 }
 
+/// The chance that a 95 % interval misses.
+pub(crate) const ALPHA: f64 = 0.05;
 /// The 97.5th percentile of the standard normal distribution.
 const Z: f64 = 1.959_963_984_540_054;
 /// The number of units at which the sequence is closest to the fixed interval. A guess. It must not depend on the data.

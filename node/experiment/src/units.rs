@@ -135,16 +135,16 @@ impl Units {
     fn expose(&mut self, names: &Names, event: &Event) {
         self.reserve();
         let start = self.find(event.unit);
-        let (slot, [variant, group]) = (&mut self.words[start..=start + STATE], pair_of(event.detail));
+        let (slot, pair) = (&mut self.words[start..=start + STATE], pair_of(event.detail));
         if slot[HASH] == 0 {
             self.len += 1;
             return slot.copy_from_slice(&[event.unit, event.time as u64, event.detail & PAIR]);
         }
-        let ([first_variant, first_group], first) = (pair_of(slot[STATE]), slot[TIME] as i64);
-        if variant != first_variant {
+        let (first_pair, first) = (pair_of(slot[STATE]), slot[TIME] as i64);
+        if pair[VARIANTS] != first_pair[VARIANTS] {
             slot[STATE] |= MIXED;
         }
-        if event.time < first || (event.time == first && group != first_group && names.precedes(group, first_group)) {
+        if event.time < first || (event.time == first && pair != first_pair && names.precedes(pair, first_pair)) {
             (slot[TIME], slot[STATE]) = (event.time as u64, slot[STATE] & MIXED | event.detail & PAIR);
         }
     }
@@ -229,6 +229,11 @@ impl Unit<'_> {
     #[inline]
     pub fn variant_and_group(&self) -> Option<[u8; 2]> {
         (self.words[STATE] & MIXED == 0).then(|| pair_of(self.words[STATE]))
+    }
+
+    /// Returns the number of the variant of its first exposure.
+    pub fn first_variant(&self) -> u8 {
+        pair_of(self.words[STATE])[VARIANTS]
     }
 
     /// Returns its number for an outcome, or `None` if it has no line at or after its first exposure.

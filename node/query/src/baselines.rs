@@ -139,8 +139,8 @@ impl Version {
 pub fn without_erased(masks: &Masks, value: &str) -> Option<String> {
     let (mut version, texts) = (Version::parse(value)?, &masks.erased_texts);
     let mut is_reached = masks.erases_from(&version.header) || version.has(texts);
-    let Baseline { query, file, each, .. } = &mut version.header.about;
-    [query, file, each].into_iter().flatten().for_each(|text| is_reached |= texts.blank(text));
+    let Baseline { query, file, each, unit, .. } = &mut version.header.about;
+    [query, file, each, unit].into_iter().flatten().for_each(|text| is_reached |= texts.blank(text));
     let mut concealed = is_reached.then(|| version.concealed())?;
     // The text is the name of a field, or a number.
     if concealed.has(texts) {

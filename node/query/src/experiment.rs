@@ -1,5 +1,6 @@
 //! Runs an experiment over the whole mesh. Each pass covers as many shards of the units as fit into the memory.
 
+mod earlier;
 mod tally;
 
 use std::collections::BTreeMap;

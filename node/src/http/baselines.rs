@@ -62,6 +62,7 @@ pub(super) async fn save(
         }
     };
     describe(&mut header.about, &profile);
+    let repetition = profile.repetition.clone();
     let version = app.queries.run_blocking(move || Version::new(header, &profile)).await?;
     uncancelled(async move {
         let (turn, about, node) = (Turn::take(&app, author).await, version.header.about.clone(), app.node);
@@ -69,7 +70,7 @@ pub(super) async fn save(
         baselines::add(&app.policies, version, move |replica| Rank::of(replica, node)).await?;
         let subject = Subject::Baseline { tenant: about.tenant.clone(), name: about.name.clone() };
         turn.apply(&Change { subject, value: Some(label(&about)) }).await?;
-        Ok(SortedJson(Saved { about, outlines }))
+        Ok(SortedJson(Saved { about, outlines, repetition }))
     })
     .await
 }
@@ -103,11 +104,11 @@ pub(super) async fn remove(
     .await
 }
 
-/// Returns the parameters `fields` and `ignore`, and `each`.
+/// Returns the parameters `fields`, `ignore` and `unit`, and `each`.
 pub(super) fn read_choice(params: &Params) -> (Choice, Option<String>) {
     let [fields, ignored] = ["fields", "ignore"].map(|name| Vec::from_iter(params.all(name)).join(","));
     let each = params.first("each");
-    (Choice::new(&fields, &ignored).with_keys(each), each.map(field_name))
+    (Choice::new(&fields, &ignored).with_keys(each).with_unit(params.first("unit")), each.map(field_name))
 }
 
 async fn profile_of_query(
@@ -153,6 +154,7 @@ fn describe(about: &mut Baseline, profile: &Profile) {
     about.saved = rfc3339(Timestamp::from_nanos(Clock::timestamp().as_nanos() / 1_000_000_000 * 1_000_000_000));
     (about.lines, about.examined, about.each) = (profile.size.lines, profile.size.examined, profile.each.clone());
     (about.fields, about.groups) = (profile.fields(), profile.groups());
+    (about.unit, about.units) = profile.units().map(|(unit, units)| (unit.to_owned(), units)).unzip();
 }
 
 /// Fails if the name is taken, unless the client may replace that baseline and wants to.
@@ -191,8 +193,9 @@ impl From<BaselineError> for Refused {
     }
 }
 
-const SAVE_PARAMETERS: &[&str] =
-    &["name", "query", "start", "end", "since", "file", "prefix", "lines", "each", "fields", "ignore", "replace"];
+const SAVE_PARAMETERS: &[&str] = &[
+    "name", "query", "start", "end", "since", "file", "prefix", "lines", "each", "fields", "ignore", "unit", "replace",
+];
 /// Maximum length of a name. That of a file is cut.
 const NAME_CHARACTERS_MAX: usize = 100;
 /// Maximum earlier deletions that a baseline remembers. Further ones count as if they came later.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use logmesh_analysis::compare::{Choice, DriftOptions, Finding, LARGE, LineSet, Parameter, Unmatched};
+use logmesh_analysis::compare::{Choice, DriftOptions, Finding, LARGE, LineSet, Parameter, Repetition, Unmatched};
 use logmesh_api::wording::describe;
 use logmesh_logql::LogExpr;
 use logmesh_protocol::query::Completeness;
@@ -12,7 +12,7 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_query::{Against, QueryError};
 
 use super::counts::{Counted, Reader, Times, observed};
-use super::options::{BASELINE, FIELDS, IGNORE, OFFSET, Options, SAVED, THRESHOLD};
+use super::options::{BASELINE, FIELDS, IGNORE, OFFSET, Options, SAVED, THRESHOLD, UNIT};
 use crate::alert::{Observation, Observed, Pairs};
 
 /// The settings of the condition.
@@ -41,7 +41,9 @@ impl Difference {
             return Err(format!("{SAVED} replaces {OFFSET} and {BASELINE}; remove these"));
         }
         let (offset, window) = (options.duration(OFFSET)?, counted.window);
-        let usual = if offset.is_some() { window } else { window.max(Duration::from_hours(1)) };
+        let unit = options.text(UNIT);
+        // A longer time has more of the units that are rarely active.
+        let usual = if offset.is_some() || unit.is_some() { window } else { window.max(Duration::from_hours(1)) };
         let (baseline, offset) = (options.duration(BASELINE)?.unwrap_or(usual), offset.unwrap_or(window));
         if offset < window {
             return Err(format!("{OFFSET} must be at least the window of the expression"));
@@ -53,7 +55,7 @@ impl Difference {
         let threshold = threshold.filter(|number| (0.0..f64::INFINITY).contains(number));
         let threshold = threshold.ok_or_else(|| format!("{THRESHOLD} must be a number from 0 up, such as {LARGE}"))?;
         let [fields, ignored] = [FIELDS, IGNORE].map(|name| options.text(name).unwrap_or_default());
-        let (choice, has_fields) = (Choice::new(fields, ignored), !fields.is_empty());
+        let (choice, has_fields) = (Choice::new(fields, ignored).with_unit(unit), !fields.is_empty());
         Ok(Self { counted, baseline, offset, saved, threshold, choice, has_fields })
     }
 
@@ -88,7 +90,8 @@ impl Difference {
                 let (mut report, completeness) = report.await?.into_parts();
                 // This rule names no fields, so keys with one name must not stop it.
                 report.unmatched.retain(|name| name.parameter != Parameter::Query);
-                return Ok((with_unmatched(series(&report.findings, &Pairs::new()), &report.unmatched)?, completeness));
+                let all = with_advice(series(&report.findings, &Pairs::new()), report.repetition.as_ref(), UNIT);
+                return Ok((with_unmatched(all, &report.unmatched)?, completeness));
             }
             Against::Lines(_) | Against::Saved(..) => baseline,
         };
@@ -100,6 +103,8 @@ impl Difference {
         of_groups.sort_by(|one, other| other.value.total_cmp(&one.value));
         of_groups.truncate(GROUP_ALERTS_MAX);
         let all = [series(&drift.report.findings, &Pairs::new()), of_groups].concat();
+        let option = if self.saved.is_some() { "--unit of the baseline" } else { UNIT };
+        let all = with_advice(all, drift.report.repetition.as_ref(), option);
         // The lines of a missing node may have the field.
         let unmatched = if completeness.has_gap() { &[] } else { &drift.report.unmatched[..] };
         Ok((with_unmatched(all, unmatched)?, completeness))
@@ -134,6 +139,15 @@ fn series(findings: &[Finding], group: &Pairs) -> Vec<Observed> {
     series.collect()
 }
 
+/// Adds the warning about an id that repeats to each alert.
+fn with_advice(mut series: Vec<Observed>, repetition: Option<&Repetition>, option: &str) -> Vec<Observed> {
+    let Some(advice) = repetition.map(|repetition| repetition.advice(option)) else { return series };
+    for alert in &mut series {
+        *alert.annotations.entry("summary".to_owned()).or_default() += &format!(" ({advice})");
+    }
+    series
+}
+
 /// Tells of the names in a rule that select nothing. A rule that watches less than it says must not look healthy, so it fails
 /// unless it has alerts to tell it. A field that is rare may be ignored, which concerns only the alert of a similar field.
 fn with_unmatched(mut series: Vec<Observed>, unmatched: &[Unmatched]) -> Result<Vec<Observed>, QueryError> {
@@ -142,6 +156,7 @@ fn with_unmatched(mut series: Vec<Observed>, unmatched: &[Unmatched]) -> Result<
             Parameter::Fields => (FIELDS, None),
             Parameter::Each | Parameter::By | Parameter::Of => ("by", None),
             Parameter::Query => ("expr", None),
+            Parameter::Unit => (UNIT, None),
             Parameter::Ignore => (IGNORE, nearest.as_ref().or(Some(name))),
             Parameter::Saved => (SAVED, Some(name)),
         };

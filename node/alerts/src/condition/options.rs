@@ -63,6 +63,8 @@ pub(super) const OFFSET: &str = "logmesh_offset";
 pub(super) const SAVED: &str = "logmesh_saved";
 pub(super) const THRESHOLD: &str = "logmesh_threshold";
 pub(super) const TRAINED: &str = "logmesh_trained";
-const ALL: &[&str] = &[BASELINE, FIELDS, FORGET_AFTER, IGNORE, LEARN_FOR, MAX_AGE, OFFSET, SAVED, THRESHOLD, TRAINED];
+pub(super) const UNIT: &str = "logmesh_unit";
+const ALL: &[&str] =
+    &[BASELINE, FIELDS, FORGET_AFTER, IGNORE, LEARN_FOR, MAX_AGE, OFFSET, SAVED, THRESHOLD, TRAINED, UNIT];
 /// Maximum value of an option that is a duration.
 const DURATION_MAX: Duration = Duration::from_hours(90 * 24);

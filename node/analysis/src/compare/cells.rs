@@ -106,6 +106,11 @@ pub(super) fn composed(text: &str) -> Cow<'_, str> {
     if text.is_ascii() { text.into() } else { ComposingNormalizerBorrowed::new_nfc().normalize(text) }
 }
 
+/// Returns the other spelling of a boolean: `1` for `true`, `false` for `0`, and so on.
+pub(super) fn twin(value: &str) -> Option<&'static str> {
+    BOOLEANS.iter().position(|boolean| *boolean == value).map(|at| BOOLEANS[at ^ 1])
+}
+
 /// Returns how often each value occurs.
 pub(super) fn count_values<'a>(cells: &[Cell<'a>]) -> BTreeMap<Cow<'a, str>, usize> {
     let mut counts = BTreeMap::new();
@@ -130,6 +135,8 @@ fn is_printed_float(number: &str) -> bool {
     number.contains('.') || number.contains(['e', 'E']) && number[1..].contains(['+', '-'])
 }
 
+/// The spellings of both booleans, each next to its twin.
+pub(super) const BOOLEANS: [&str; 4] = ["true", "1", "false", "0"];
 /// Further missing values of Python, JavaScript, SQL, R, SAS, Weka, web servers and Excel.
 #[rustfmt::skip]
 const MISSING: &[&str] = &[

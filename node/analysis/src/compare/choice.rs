@@ -24,6 +24,9 @@ pub struct Choice {
     /// The keys in other scripts than Latin that the user has named, by their labels.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     keys: BTreeMap<String, String>,
+    /// The field with the unit, and then the name that it has with the prefix of a file. Empty if lines are independent.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    unit: Vec<String>,
     /// The fields that tell the two sets apart.
     #[serde(skip)]
     dividing: Vec<String>,
@@ -47,7 +50,26 @@ impl Choice {
         self
     }
 
-    pub(super) fn with_keys_of(self, saved: &Self) -> Self {
+    /// Counts one line for each value of this field, and does not compare the field.
+    pub fn with_unit(self, typed: Option<&str>) -> Self {
+        let typed = typed.map(str::trim).filter(|typed| !typed.is_empty());
+        Self { unit: Vec::from_iter(typed.map(field_name)), ..self }.with_keys(typed)
+    }
+
+    /// Returns the field with the unit.
+    pub fn unit(&self) -> Option<&str> {
+        self.unit.first().map(String::as_str)
+    }
+
+    pub(super) fn is_unit(&self, field: &str) -> bool {
+        self.unit.iter().any(|name| name == field)
+    }
+
+    /// Takes the keys of a saved baseline, and its unit unless the user has named one.
+    pub(super) fn with_keys_of(mut self, saved: &Self) -> Self {
+        if self.unit.is_empty() {
+            self.unit.clone_from(&saved.unit);
+        }
         self.with_keys(saved.keys.values().map(String::as_str))
     }
 
@@ -61,7 +83,9 @@ impl Choice {
     pub fn with_prefix(mut self, prefix: &str, known: &BTreeSet<&str>) -> Self {
         let typed = self.clone();
         self.fields.iter_mut().chain(&mut self.ignored).for_each(|name| *name = typed.known_name(prefix, name, known));
-        self.keys.retain(|label, _| typed.known_name(prefix, label, known) == *label);
+        self.keys.retain(|label, _| typed.is_unit(label) || typed.known_name(prefix, label, known) == *label);
+        self.unit
+            .extend(typed.unit().map(|unit| typed.known_name(prefix, unit, known)).filter(|it| !typed.is_unit(it)));
         self
     }
 
@@ -102,7 +126,8 @@ impl Choice {
     /// Returns whether a field is chosen.
     pub fn allows(&self, field: &str) -> bool {
         let matches = |name: &String| name.strip_suffix('*').map_or(name == field, |start| field.starts_with(start));
-        (self.is_open() || self.fields.iter().any(matches)) && !self.ignored.iter().chain(&self.dividing).any(matches)
+        (self.is_open() || self.fields.iter().any(matches))
+            && !self.ignored.iter().chain(&self.dividing).chain(&self.unit).any(matches)
     }
 
     /// Returns whether a field tells the two sets apart.
@@ -183,6 +208,15 @@ pub(super) fn is_id_or_time(field: &str, cells: &[Cell<'_>]) -> bool {
         || are_unix_times(&numbers)
 }
 
+/// Returns whether a field names people rather than other things, or `None` if its name is not that of an id.
+pub(super) fn names_unit(field: &str) -> Option<bool> {
+    let (word, name) = (last_word(field), field.to_ascii_lowercase());
+    let is_of_people = |stem: &str| PEOPLE.iter().any(|people| stem.trim_end_matches('_').ends_with(people));
+    let stem = UNIT_ENDINGS.iter().find_map(|ending| name.strip_suffix(ending)).unwrap_or(&name);
+    let is_id = ["id", "uid", "uuid", "guid"].contains(&word.as_str());
+    (is_id || is_of_people(stem)).then(|| is_of_people(stem))
+}
+
 /// Returns whether the values are dates or times, whatever their name is.
 pub(super) fn has_times(cells: &[Cell<'_>]) -> bool {
     are_mostly(cells, begins_with_date) || are_unix_times(&numbers_of(cells, Unit::None))
@@ -220,6 +254,9 @@ pub(super) fn last_word(field: &str) -> String {
 }
 
 const ID_WORDS: &[&str] = &["id", "ids", "uid", "uuid", "guid", "traceparent", "seq", "timestamp"];
+const PEOPLE: &[&str] =
+    &["user", "customer", "account", "visitor", "player", "patient", "member", "client", "session", "email"];
+const UNIT_ENDINGS: &[&str] = &["uuid", "guid", "uid", "id", "name", "key", "hash", "ip"];
 const DEPLOYMENT_WORDS: &[&str] =
     &["version", "revision", "commit", "pod", "host", "hostname", "instance", "container", "pid", "thread", "filename"];
 const DEPLOYMENT_PREFIXES: &[&str] = &["k8s_", "kubernetes_", "telemetry_sdk_", "process_runtime_", "code_line"];

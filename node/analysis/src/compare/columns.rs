@@ -85,7 +85,8 @@ impl<'a> Column<'a> {
         let is_meant = |found: &str| if let Measure::Value { value } = &measure { value == found } else { true };
         let cells = self.cells.iter().zip(&self.sources).filter(|((_, value), _)| is_meant(value));
         let (field, sources) = (self.name.to_owned(), cells.map(|(_, source)| *source).collect());
-        Finding { field, sources, change: None, measure, selection, baseline, score, with: Vec::new() }
+        let (besides, with) = Default::default();
+        Finding { field, sources, change: None, measure, selection, baseline, besides, score, with }
     }
 }
 

@@ -2,8 +2,9 @@
 
 mod gaps;
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +14,8 @@ use super::findings::FINDINGS_MAX;
 use super::profile::{Part, Profile, Shape, entry};
 use super::statistics::Criteria;
 use super::trials::Trials;
-use super::{Choice, FieldSource, Finding, GROUPS_MAX, LINES_MIN, Report, Samples, Verdict, dates, keys};
+use super::units::{Activity, Observations};
+use super::{Choice, FieldSource, Finding, GROUPS_MAX, LINES_MIN, Report, Samples, SetSize, Verdict, dates, keys};
 
 /// The settings of a comparison for drift.
 #[derive(Clone, Debug, PartialEq)]
@@ -94,13 +96,62 @@ impl DriftOptions {
 
 impl Drift {
     /// Compares the selection of `samples` with `saved`, or else with their baseline.
+    ///
+    /// Without a unit, there is no verdict if the lines fail, but pass when an id that repeats is the unit.
     pub fn new(samples: &Samples, saved: Option<Profile>, options: &DriftOptions) -> Self {
-        let (table, [size, baseline_size]) = (Table::new(samples), samples.sizes());
-        let DriftOptions { threshold, choice, each } = options;
-        let known = saved.iter().flat_map(Profile::names).chain(table.names()).map(str::to_owned).collect();
-        let profile = saved.unwrap_or_else(|| Profile::new(&table, (1, baseline_size), choice.clone(), each.clone()));
-        let (whole, groups) = Cells::read(&table, 0, each.as_deref());
-        let (fields, mut left_out) = divide_fields(&whole, &profile, choice);
+        let mut drift = Self::judged(samples, saved.as_ref(), options);
+        let is_doubtful = drift.check == Check::Fail && drift.report.units.is_none();
+        let Some(id) = drift.report.repetition.as_ref().filter(|_| is_doubtful).map(|it| it.field.clone()) else {
+            return drift;
+        };
+        let by_unit = DriftOptions { choice: options.choice.clone().with_unit(Some(&id)), ..options.clone() };
+        if Self::judged(samples, saved.as_ref(), &by_unit).check == Check::Pass {
+            drift.withdraw(format!("{}, but none if each {id} counts once; choose a --unit", drift.reason));
+        }
+        drift
+    }
+
+    fn judged(samples: &Samples, saved: Option<&Profile>, options: &DriftOptions) -> Self {
+        let (choice, [size, baseline_size]) = (&options.choice, samples.sizes());
+        let observed = Observations::new(samples, choice);
+        let table = Table::new(&observed.samples);
+        let known = saved.into_iter().flat_map(Profile::names).chain(table.names()).map(str::to_owned).collect();
+        let of_lines = || Cow::Owned(Profile::new(&table, (1, baseline_size), choice.clone(), options.each.clone()));
+        let profile = saved.map_or_else(of_lines, Cow::Borrowed);
+        let (whole, groups) = Cells::read(&table, 0, options.each.as_deref());
+        let (mut drift, has_fields) = Self::with_findings((&whole, size), &groups, &profile, options);
+
+        let Self { report, groups, each, .. } = &mut drift;
+        report.units = observed.units(Some(profile.whole.lines));
+        report.repetition = observed.repetition(&table, choice).or_else(|| profile.repetition.clone());
+        report.unmatched = gaps::unmatched(&known, &whole, &profile, options);
+        report.unmatched.extend(gaps::unread(samples, &profile, choice));
+        report.unmatched.extend(keys::shared(samples, |name| {
+            choice.allows(name) && profile.choice.allows(name) || choice.divides(name) || each.as_deref() == Some(name)
+        }));
+        report.unmatched.extend(observed.unmatched.clone());
+        let activity = saved.map(|it| it.activity.clone().unwrap_or_else(|| Activity::of_lines(it.whole.lines)));
+        let lists = groups.iter_mut().map(|group| &mut group.findings).chain([&mut report.findings]);
+        report.unmatched.extend(observed.withdraw_explained(activity.as_ref(), lists));
+
+        drift.conclude([whole.lines, profile.whole.lines], has_fields, options.threshold);
+        if let Some(advice) = drift.suspect_dates(&whole, &profile) {
+            drift.reason = format!("{}; {advice}", drift.reason);
+        }
+        if let Some(unmatched) = observed.unmatched.as_ref().filter(|_| drift.check == Check::Fail) {
+            drift.withdraw(unmatched.to_string());
+        }
+        drift
+    }
+
+    /// Returns the findings without verdicts, and whether the values of any field were compared.
+    fn with_findings(
+        (whole, size): (&Cells<'_>, SetSize),
+        groups: &BTreeMap<String, Cells<'_>>,
+        profile: &Profile,
+        DriftOptions { threshold, choice, each }: &DriftOptions,
+    ) -> (Self, bool) {
+        let (fields, mut left_out) = divide_fields(whole, profile, choice);
         let unknown = Part::default();
         let of_baseline = |value| entry(&profile.groups, value).map_or(&unknown, |(_, part)| part);
         let mut groups: Vec<_> = groups.iter().map(|(value, cells)| (value, cells, of_baseline(value))).collect();
@@ -108,39 +159,34 @@ impl Drift {
         let groups_left_out = groups.len().saturating_sub(GROUPS_MAX);
         groups.truncate(GROUPS_MAX);
 
-        let of_whole = trials(&fields, &whole, &profile.whole);
+        let of_whole = trials(&fields, whole, &profile.whole);
         let unique = fields.iter().zip(&of_whole).filter(|(_, trials)| trials.is_unique);
         left_out.extend(unique.map(|(field, _)| (*field).to_owned()));
         let has_fields = of_whole.iter().any(|trials| !trials.is_unique);
         let of_groups: Vec<_> = groups.iter().map(|(_, cells, part)| trials(&fields, cells, part)).collect();
         let tests = of_groups.iter().flatten().chain(&of_whole).map(Trials::count).sum();
-        let criteria = Criteria { threshold: *threshold, tests };
+        let (criteria, check) = (Criteria { threshold: *threshold, tests }, Check::NotEnoughData);
         let groups = groups.into_iter().zip(of_groups).map(|((value, cells, part), trials)| {
-            let ([findings, _], lines) = (judge(trials, criteria), [cells.lines, part.lines]);
-            let (verdict, check) = verdicts(!findings.is_empty(), lines, LARGE);
-            Group { value: value.clone(), verdict, check, lines: lines[0], baseline_lines: lines[1], findings }
+            let ([findings, _], verdict) = (judge(trials, criteria), Verdict::TooFewLines);
+            Group { value: value.clone(), verdict, check, lines: cells.lines, baseline_lines: part.lines, findings }
         });
-        let mut groups: Vec<_> = groups.collect();
-        groups.sort_by_key(|group| group.findings.is_empty());
+        let (groups, [findings, minor]) = (groups.collect(), judge(of_whole, criteria));
+        let report = Report { findings, ..Report::empty([size, profile.size]) };
+        let (reason, each, left_out) = (String::new(), each.clone(), left_out.into_iter().take(LEFT_OUT_MAX).collect());
+        (Self { report, check, reason, minor, each, groups, groups_left_out, left_out }, has_fields)
+    }
 
-        let [findings, minor] = judge(of_whole, criteria);
-        let differs = !findings.is_empty() || groups.iter().any(|group| !group.findings.is_empty());
-        let noise_max = threshold.clamp(NOISE_MIN, LARGE);
-        let (verdict, check) = verdicts(differs, [whole.lines, profile.whole.lines], noise_max);
-        let mut unmatched = gaps::unmatched(&known, &whole, &profile, options);
-        unmatched.extend(gaps::unread(samples, &profile, choice));
-        unmatched.extend(keys::shared(samples, |name| {
-            choice.allows(name) && profile.choice.allows(name) || choice.divides(name) || each.as_deref() == Some(name)
-        }));
-        let report = Report { verdict, selection: size, baseline: profile.size, findings, unmatched };
-        left_out = left_out.into_iter().take(LEFT_OUT_MAX).collect();
-        let (reason, each) = (String::new(), each.clone());
-        let mut drift = Self { report, check, reason, minor, each, groups, groups_left_out, left_out };
-        (drift.check, drift.reason) = drift.explain(has_fields, noise_max);
-        if let Some(advice) = drift.suspect_dates(&whole, &profile) {
-            drift.reason = format!("{}; {advice}", drift.reason);
+    /// Gives the verdicts. `lines` are the numbers of lines that were compared.
+    fn conclude(&mut self, lines: [usize; 2], has_fields: bool, threshold: f64) {
+        for group in &mut self.groups {
+            (group.verdict, group.check) =
+                verdicts(!group.findings.is_empty(), [group.lines, group.baseline_lines], LARGE);
         }
-        drift
+        self.groups.sort_by_key(|group| group.findings.is_empty());
+        let differs = !self.report.findings.is_empty() || self.groups.iter().any(|group| !group.findings.is_empty());
+        let noise_max = threshold.clamp(NOISE_MIN, LARGE);
+        (self.report.verdict, self.check) = verdicts(differs, lines, noise_max);
+        (self.check, self.reason) = self.explain(lines, has_fields, noise_max);
     }
 
     /// Returns advice if a field that differs from a file may have dates there.
@@ -152,13 +198,18 @@ impl Drift {
 
     /// Withdraws the verdict for a canary, because lines may be missing.
     pub fn note_incomplete(&mut self) {
-        (self.check, self.reason) = (Check::NotEnoughData, "the answer is incomplete".to_owned());
+        self.withdraw("the answer is incomplete".to_owned());
+    }
+
+    fn withdraw(&mut self, reason: String) {
+        (self.check, self.reason) = (Check::NotEnoughData, reason);
         self.groups.iter_mut().for_each(|group| group.check = Check::NotEnoughData);
     }
 
     /// Returns the verdict and its reason. A comparison of nothing, or of less than the user has asked for, does not pass.
-    fn explain(&self, has_fields: bool, noise_max: f64) -> (Check, String) {
-        let Report { selection, baseline, findings, unmatched, .. } = &self.report;
+    fn explain(&self, [selection, baseline]: [usize; 2], has_fields: bool, noise_max: f64) -> (Check, String) {
+        let Report { findings, unmatched, units, .. } = &self.report;
+        let lines = if units.is_some() { "units" } else { "lines" };
         let each = self.each.as_deref().unwrap_or_default();
         let unjudged = self.groups.iter().filter(|group| group.check == Check::NotEnoughData).count();
         let lacking = |reason| (Check::NotEnoughData, reason);
@@ -174,14 +225,12 @@ impl Drift {
             }
             Check::Pass | Check::NotEnoughData if let Some(first) = unmatched.first() => lacking(first.to_string()),
             Check::NotEnoughData => lacking(format!(
-                "the selection has {} lines and the baseline {}; {} in each are enough",
-                selection.examined,
-                baseline.examined,
+                "the selection has {selection} {lines} and the baseline {baseline}; {} in each are enough",
                 (2.0 * CHI_SQUARED / noise_max).ceil()
             )),
             Check::Pass if !has_fields => lacking("no field was compared; check the names of the fields".to_owned()),
             Check::Pass if self.each.is_some() && unjudged == self.groups.len() => lacking(format!(
-                "no value of {each} has enough lines in both sets; {} in each are enough",
+                "no value of {each} has enough {lines} in both sets; {} in each are enough",
                 (2.0 * CHI_SQUARED / LARGE).ceil()
             )),
             Check::Pass => match unjudged + self.groups_left_out {

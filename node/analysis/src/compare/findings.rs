@@ -12,7 +12,8 @@ pub(super) fn find(table: &Table<'_>, threshold: f64) -> Vec<Finding> {
     let columns: Vec<_> = table.columns.iter().map(|column| (column, Numbers::of(column))).collect();
     let features: Vec<_> = columns.iter().flat_map(|(column, numbers)| features(column, numbers.as_ref())).collect();
     let numeric = columns.iter().filter_map(|(column, numbers)| Some((*column, numbers.as_ref()?)));
-    let criteria = Criteria { threshold, tests: features.len() + numeric.clone().count() };
+    let unusual = Vec::from_iter(table.columns.iter().filter_map(|column| Some((column, Numbers::unusual(column)?))));
+    let criteria = Criteria { threshold, tests: features.len() + numeric.clone().count() + unusual.len() };
     let totals = table.count(0..table.sets.len());
     let differences = features.into_iter().filter_map(|(column, measure, lines)| {
         let counts = table.count(lines.iter().copied());
@@ -22,6 +23,11 @@ pub(super) fn find(table: &Table<'_>, threshold: f64) -> Vec<Finding> {
     });
     let mut findings = combine(table, differences.collect(), criteria);
     findings.extend(numeric.filter_map(|(column, numbers)| numbers.compare(table, column, criteria)));
+    for (column, numbers) in &unusual {
+        if findings.iter().flat_map(|it| it.with.iter().chain([it])).all(|finding| finding.field != column.name) {
+            findings.extend(numbers.compare(table, column, criteria));
+        }
+    }
     findings.sort_by(|one, other| other.score.total_cmp(&one.score));
     findings.truncate(FINDINGS_MAX);
     findings

@@ -11,20 +11,34 @@ pub(super) struct Numbers {
     unit: Unit,
     /// The lines in order of time, and their numbers.
     cells: Vec<(usize, f64)>,
+    /// The usual numbers that `cells` leaves out.
+    besides: Vec<f64>,
 }
 
 impl Numbers {
     /// Returns the numbers if more than half of the values are numbers of one unit. Returns `None` for codes and ids.
     pub(super) fn of(column: &Column<'_>) -> Option<Self> {
+        Self::read(column).filter(|numbers| numbers.unit != Unit::None || column.values().len() > CATEGORIES_MAX)
+    }
+
+    /// Returns the other numbers of a field that mostly has a few [usual ones](usual_numbers).
+    pub(super) fn unusual(column: &Column<'_>) -> Option<Self> {
+        let mut numbers = Self::read(column)?;
+        let besides = usual_numbers(&numbers.sorted(|_| true))?;
+        numbers.cells.retain(|(_, number)| !besides.contains(number));
+        (numbers.cells.len() >= 2 * LINES_MIN).then_some(Self { besides, ..numbers })
+    }
+
+    fn read(column: &Column<'_>) -> Option<Self> {
         let last_word = column.name.rsplit('_').next().unwrap_or_default().to_ascii_lowercase();
         if CODES.contains(&last_word.as_str()) || column.name.ends_with("Id") || column.name.ends_with("Code") {
             return None;
         }
-        let numbers = [Unit::None, Unit::Seconds, Unit::Bytes].into_iter().find_map(|unit| {
+        [Unit::None, Unit::Seconds, Unit::Bytes].into_iter().find_map(|unit| {
             let cells = column.cells.iter().filter_map(|(line, value)| Some((*line, parse(value, unit)?)));
-            Some(Self { unit, cells: cells.collect() }).filter(|numbers| 2 * numbers.cells.len() > column.cells.len())
-        })?;
-        (numbers.unit != Unit::None || column.values().len() > CATEGORIES_MAX).then_some(numbers)
+            let numbers = Self { unit, cells: cells.collect(), besides: Vec::new() };
+            (2 * numbers.cells.len() > column.cells.len()).then_some(numbers)
+        })
     }
 
     /// Returns whether this value of the field is one of the numbers.
@@ -47,7 +61,8 @@ impl Numbers {
         let score = criteria.judge(&bins)?;
         let percentile = telling_percentile(|percentile| sets.each_ref().map(|set| quantile(set, percentile)));
         let measure = Measure::Numbers { percentile, unit: self.unit };
-        Some(column.finding(measure, sets.map(|set| quantile(&set, percentile)), score))
+        let finding = column.finding(measure, sets.map(|set| quantile(&set, percentile)), score);
+        Some(Finding { besides: self.besides.clone(), ..finding })
     }
 
     fn sorted(&self, includes: impl Fn(usize) -> bool) -> Vec<f64> {
@@ -61,7 +76,7 @@ impl Numbers {
     fn is_counter(&self) -> bool {
         let rises = self.cells.windows(2).filter(|pair| pair[0].1 < pair[1].1).count();
         let falls = self.cells.windows(2).filter(|pair| pair[0].1 > pair[1].1).count();
-        self.unit == Unit::None && rises > 9 * falls
+        self.unit == Unit::None && rises > 9 * falls && (self.besides.is_empty() || rises > LINES_MIN)
     }
 }
 
@@ -82,6 +97,13 @@ pub(super) fn telling_percentile(at: impl Fn(u8) -> [f64; 2]) -> u8 {
     };
     let largest = SHOWN.into_iter().map(change).fold(0.0, f64::max);
     SHOWN.into_iter().find(|percentile| change(*percentile) >= largest / 2.0).unwrap_or(SHOWN[0])
+}
+
+/// Returns the numbers that each make up a fifth of all, such as 0 or a default, if together they make up half.
+pub(super) fn usual_numbers(sorted: &[f64]) -> Option<Vec<f64>> {
+    let runs = Vec::from_iter(sorted.chunk_by(|one, next| one == next).filter(|run| 5 * run.len() >= sorted.len()));
+    let is_half = 2 * runs.iter().map(|run| run.len()).sum::<usize>() >= sorted.len();
+    is_half.then(|| runs.iter().map(|run| run[0] + 0.0).collect())
 }
 
 pub(super) fn quantile(sorted: &[f64], percentile: u8) -> f64 {

@@ -1,5 +1,6 @@
 //! Summarises a set of lines in a few kilobytes, so that it can serve as a baseline when the lines are gone. A profile has no
-//! line, and no text that occurs in fewer than [`OCCURRENCES_MIN`] lines. Nodes store its JSON, so its form must not change.
+//! line, and no text that occurs in fewer than [`OCCURRENCES_MIN`] lines. Nodes store its JSON, so its form
+//! may only gain fields with defaults.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,13 +9,14 @@ use logmesh_logql::FIELDS_MAX;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
-use super::cells::{Cell, Cells, count_values, numbers_of};
-use super::choice::{Choice, is_code, is_counter, is_id_or_time};
+use super::cells::{Cell, Cells, count_values, numbers_of, twin};
+use super::choice::{Choice, is_code, is_counter, is_id_or_time, names_unit};
 use super::columns::{Table, is_clock};
 use super::file::File;
 use super::findings::OCCURRENCES_MIN;
-use super::numbers::{CATEGORIES_MAX, EDGES, quantile};
-use super::{GROUPS_MAX, LINES_MIN, Outline, Samples, SetSize, Unit};
+use super::numbers::{CATEGORIES_MAX, EDGES, quantile, usual_numbers};
+use super::units::{Activity, Observations};
+use super::{GROUPS_MAX, LINES_MIN, Outline, Repetition, Samples, SetSize, Unit};
 
 /// The distributions of the fields of a set, and of its largest groups.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -28,6 +30,12 @@ pub struct Profile {
     /// The beginning that the columns of the file have in the logs.
     #[serde(default)]
     pub(super) prefix: String,
+    /// An id that repeats, if it was saved without a unit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repetition: Option<Repetition>,
+    /// The activity of its units, if it was saved with one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) activity: Option<Activity>,
     pub(super) choice: Choice,
     pub(super) whole: Part,
     pub(super) groups: BTreeMap<String, Part>,
@@ -48,6 +56,17 @@ pub(super) struct Field {
     /// Number of lines with a number.
     pub(super) numeric: usize,
     pub(super) shape: Shape,
+    /// The other numbers of a field that mostly has a few usual ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) unusual: Option<Unusual>,
+}
+
+/// The rare numbers of a field. A change of their scale concerns too few lines to show in the whole distribution.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Unusual {
+    /// The usual numbers, which the histogram leaves out.
+    pub(super) besides: Vec<Exact>,
+    pub(super) histogram: Histogram,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -86,8 +105,7 @@ impl Profile {
         choice: Choice,
         each: Option<String>,
     ) -> Result<(Self, Vec<Outline>), String> {
-        let table = Table::new(samples);
-        Self::new(&table, (0, samples.sizes()[0]), choice, each).checked(&table.names())
+        Self::of_samples(samples, choice, each)?.checked(&Table::new(samples).names())
     }
 
     /// Like [`Profile::of_selection`], for the JSON lines of a file whose fields begin with `prefix` in the logs.
@@ -102,8 +120,10 @@ impl Profile {
         let names = names.iter().map(String::as_str).collect();
         let each = each.map(|each| choice.known_name(prefix, &each, &names));
         let choice = choice.with_prefix(prefix, &names).or_all_of(prefix);
-        let samples = file.sample(|name| choice.allows(name) || each.as_deref() == Some(name))?;
-        let profile = Self::new(&Table::new(&samples), (0, samples.sizes()[0]), choice, each);
+        let samples = file.sample(|name| {
+            choice.allows(name) || each.as_deref() == Some(name) || choice.is_unit(name) || names_unit(name).is_some()
+        })?;
+        let profile = Self::of_samples(&samples, choice, each)?;
         if profile.fields() > FIELDS_MAX {
             return Err(format!(
                 "the file has {} columns, and queries read only {FIELDS_MAX} fields of a line; choose some with --fields \
@@ -114,9 +134,23 @@ impl Profile {
         Self { is_file: true, prefix: prefix.to_owned(), ..profile }.checked(&names)
     }
 
+    fn of_samples(samples: &Samples, choice: Choice, each: Option<String>) -> Result<Self, String> {
+        let observed = Observations::new(samples, &choice);
+        if let Some(unmatched) = &observed.unmatched {
+            return Err(unmatched.to_string());
+        }
+        let table = Table::new(&observed.samples);
+        let repetition = observed.repetition(&table, &choice);
+        let activity = choice.unit().map(|_| observed.activities[0].clone());
+        Ok(Self { repetition, activity, ..Self::new(&table, (0, samples.sizes()[0]), choice, each) })
+    }
+
     fn checked(self, names: &BTreeSet<&str>) -> Result<(Self, Vec<Outline>), String> {
         if self.size.examined < LINES_MIN as u64 {
             return Err(format!("there are {} lines; a baseline needs at least {LINES_MIN}", self.size.examined));
+        }
+        if let Some((unit, units)) = self.units().filter(|(_, units)| *units < LINES_MIN) {
+            return Err(format!("{unit} has {units} values; a baseline needs at least {LINES_MIN} units"));
         }
         let read = names.iter().copied().filter(|name| !is_clock(name) || self.whole.fields.contains_key(*name));
         let unmatched = self.choice.unmatched(&read.collect(), self.each.as_deref());
@@ -144,7 +178,13 @@ impl Profile {
         groups.sort_by_key(|(_, cells)| Reverse(cells.lines));
         let groups = groups.into_iter().take(GROUPS_MAX).map(|(name, cells)| (name, Part::new(&cells, &choice)));
         let (whole, groups) = (Part::new(&whole, &choice), groups.collect());
-        Self { size, each, is_file: false, prefix: String::new(), whole, groups, choice }
+        let (prefix, repetition, activity) = Default::default();
+        Self { size, each, is_file: false, prefix, repetition, activity, whole, groups, choice }
+    }
+
+    /// Returns the field with the unit and the number of units in the sample, if there is a unit.
+    pub fn units(&self) -> Option<(&str, usize)> {
+        Some((self.choice.unit()?, self.whole.lines))
     }
 
     /// Returns the number of fields.
@@ -178,7 +218,8 @@ impl Part {
             let is_unique = !choice.names(name) && is_id_or_time(name, cells);
             let shape = if is_unique { Shape::Unique } else { Shape::new(name, cells) };
             let numeric = cells.iter().filter(|cell| cell.number.is_some()).count();
-            ((*name).to_owned(), Field { present: cells.len(), numeric, shape })
+            let unusual = Unusual::new(cells).filter(|_| !is_unique && !is_code(name));
+            ((*name).to_owned(), Field { present: cells.len(), numeric, shape, unusual })
         });
         Self { lines: cells.lines, fields: fields.collect() }
     }
@@ -206,18 +247,37 @@ impl Shape {
 impl Histogram {
     /// Returns `None` unless most values are numbers of one unit, with too many distinct ones for categories.
     fn new(cells: &[Cell<'_>]) -> Option<Self> {
-        let mut units =
-            [Unit::None, Unit::Seconds, Unit::Bytes].into_iter().map(|unit| (unit, numbers_of(cells, unit)));
-        let (unit, mut numbers) = units.find(|(_, numbers)| 2 * numbers.len() > cells.len())?;
+        let (unit, mut numbers) = main_numbers(cells)?;
         let is_counter = is_counter(&numbers);
         numbers.sort_by(f64::total_cmp);
         if unit == Unit::None && numbers.chunk_by(|one, next| one == next).count() <= CATEGORIES_MAX {
             return None;
         }
-        let point = |percentile| Exact(quantile(&numbers, percentile));
-        let (range, edges) = ([0, 100].map(point), EDGES.map(point));
-        Some(Self { unit, range, edges, bins: bins(&edges, &numbers), is_counter })
+        Some(Self { is_counter, ..Self::of_sorted(unit, &numbers) })
     }
+
+    fn of_sorted(unit: Unit, numbers: &[f64]) -> Self {
+        let point = |percentile| Exact(quantile(numbers, percentile));
+        let (range, edges) = ([0, 100].map(point), EDGES.map(point));
+        Self { unit, range, edges, bins: bins(&edges, numbers), is_counter: false }
+    }
+}
+
+impl Unusual {
+    fn new(cells: &[Cell<'_>]) -> Option<Self> {
+        let (unit, mut numbers) = main_numbers(cells)?;
+        numbers.sort_by(f64::total_cmp);
+        let usual = usual_numbers(&numbers)?;
+        numbers.retain(|number| !usual.contains(number));
+        let besides = usual.into_iter().map(Exact).collect();
+        (numbers.len() >= OCCURRENCES_MIN).then(|| Self { besides, histogram: Histogram::of_sorted(unit, &numbers) })
+    }
+}
+
+/// Returns the numbers of the unit that most values have.
+fn main_numbers(cells: &[Cell<'_>]) -> Option<(Unit, Vec<f64>)> {
+    let mut units = [Unit::None, Unit::Seconds, Unit::Bytes].into_iter().map(|unit| (unit, numbers_of(cells, unit)));
+    units.find(|(_, numbers)| 2 * numbers.len() > cells.len())
 }
 
 /// Counts the numbers between the edges.
@@ -227,10 +287,12 @@ pub(super) fn bins(edges: &[Exact; EDGES.len()], numbers: &[f64]) -> [usize; EDG
     bins
 }
 
-/// Returns the entry of a text, whether or not the profile is concealed.
+/// Returns the entry of a text, whether or not the profile is concealed. `true` is 1 and `false` is 0.
 pub(super) fn entry<'a, T>(map: &'a BTreeMap<String, T>, text: &str) -> Option<(&'a String, &'a T)> {
     let is_concealed = map.keys().next().is_some_and(|key| key.starts_with(CONCEALED));
-    map.get_key_value(text).or_else(|| is_concealed.then(|| map.get_key_value(&concealed(text)))?)
+    let find =
+        |text: &str| map.get_key_value(text).or_else(|| is_concealed.then(|| map.get_key_value(&concealed(text)))?);
+    find(text).or_else(|| find(twin(text)?))
 }
 
 fn concealed(text: &str) -> String {

@@ -86,6 +86,16 @@ impl Samples {
         self.0[0].count.saturating_add(self.0[1].count)
     }
 
+    /// Returns samples that have the same share of their sets, unless that leaves fewer than [`THINNED_LINES_MIN`] lines. A
+    /// smaller share misses more of the units that have few lines.
+    pub(super) fn thinned(&self) -> Self {
+        let common = self.0.iter().filter(|sample| !sample.lines.is_empty()).map(|sample| sample.bound).min();
+        Self(self.0.each_ref().map(|sample| {
+            let least = sample.lines.keys().nth(THINNED_LINES_MIN).copied().unwrap_or(u64::MAX);
+            sample.filtered(|hash| hash < least.max(common.unwrap_or(u64::MAX)))
+        }))
+    }
+
     pub(super) fn sizes(&self) -> [SetSize; 2] {
         self.0.each_ref().map(|sample| {
             let examined = sample.lines.len() as u64;
@@ -104,6 +114,16 @@ impl Sample {
 
     pub(super) fn lines(&self) -> impl Iterator<Item = &Line> {
         self.lines.values()
+    }
+
+    pub(super) fn hashed_lines(&self) -> impl Iterator<Item = (u64, &Line)> {
+        self.lines.iter().map(|(hash, line)| (*hash, line))
+    }
+
+    /// Returns the lines with the wanted hashes. The result must not be merged.
+    pub(super) fn filtered(&self, is_wanted: impl Fn(u64) -> bool) -> Self {
+        let wanted = self.hashed_lines().filter(|(hash, _)| is_wanted(*hash));
+        Self { lines: wanted.map(|(hash, line)| (hash, line.clone())).collect(), ..*self }
     }
 
     fn is_whole(&self) -> bool {
@@ -145,6 +165,8 @@ impl Line {
 /// Maximum lines in a sample. With 10,000 lines, the standard error of a share is at most half a percentage point. Unit
 /// tests use fewer lines, so that they reach the limit.
 pub(super) const SAMPLE_LINES_MAX: usize = if cfg!(test) { 1_000 } else { 10_000 };
+/// Minimum lines that thinning leaves in a sample.
+const THINNED_LINES_MIN: usize = SAMPLE_LINES_MAX / 10;
 /// A smaller line counts as this size, so that one limit covers both the number of lines and their size.
 const LINE_BYTES_MIN: usize = 600;
 /// Maximum size of a sample. The lines with the largest hashes are left out.

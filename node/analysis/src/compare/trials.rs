@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cells::{Cell, Cells, count_values, numbers_of};
+use super::cells::{BOOLEANS, Cell, Cells, count_values, numbers_of, twin};
 use super::choice::is_counter;
 use super::findings::{FINDINGS_PER_FIELD_MAX, OCCURRENCES_MIN};
 use super::numbers::{EDGES, quantile, telling_percentile};
-use super::profile::{Histogram, Part, Shape, bins, entry};
+use super::profile::{Histogram, Part, Shape, Unusual, bins, entry};
 use super::statistics::Criteria;
 use super::{Change, FieldSource, Finding, LINES_MIN, Measure};
 
@@ -27,6 +27,8 @@ struct Trial {
     bins: Vec<[usize; 2]>,
     /// Whether it is reported only if no other one explains it. A value that gains makes all others lose.
     is_fallback: bool,
+    /// The usual numbers that it leaves out.
+    besides: Vec<f64>,
 }
 
 impl<'a> Trials<'a> {
@@ -48,7 +50,10 @@ impl<'a> Trials<'a> {
             Shape::Numbers(histogram) => all.add_numbers(cells, histogram),
             Shape::Values { counts, rare_max } => all.add_values(cells, (counts, *rare_max), present),
         }
-        if !all.is_unique {
+        if let Some(unusual) = &known.unusual {
+            all.add_unusual(cells, unusual);
+        }
+        if !all.is_unique && !are_booleans(cells, &known.shape) {
             let numeric = cells.iter().filter(|cell| cell.number.is_some()).count();
             // A field such as `size` with the values 1, 2 and `many` has no type.
             if 10 * known.numeric.min(known.present - known.numeric) < known.present {
@@ -81,10 +86,11 @@ impl<'a> Trials<'a> {
         [major, minor].map(|mut trials| {
             is_explained |= trials.iter().any(|(_, trial)| !trial.is_fallback && trial.measure != Measure::Presence);
             trials.retain(|(_, trial)| !trial.is_fallback || !std::mem::replace(&mut is_explained, true));
-            let findings = trials.into_iter().map(|(score, Trial { change, measure, measurements, .. })| {
+            let findings = trials.into_iter().map(|(score, Trial { change, measure, measurements, besides, .. })| {
                 let ([selection, baseline], field, sources) =
                     (measurements, self.field.to_owned(), self.sources.clone());
-                Finding { field, sources, change: Some(change), measure, selection, baseline, score, with: Vec::new() }
+                let (change, with) = (Some(change), Vec::new());
+                Finding { field, sources, change, measure, selection, baseline, besides, score, with }
             });
             findings.take(FINDINGS_PER_FIELD_MAX).collect()
         })
@@ -101,11 +107,12 @@ impl<'a> Trials<'a> {
             measurements,
             bins,
             is_fallback: is_loss && change == Change::Shift,
+            besides: Vec::new(),
         });
     }
 
     fn add_numbers(&mut self, cells: &[Cell<'_>], known: &Histogram) {
-        let (mut numbers, unit) = (numbers_of(cells, known.unit), known.unit);
+        let numbers = numbers_of(cells, known.unit);
         self.is_unique = known.is_counter && is_counter(&numbers);
         if self.is_unique {
             return;
@@ -116,9 +123,26 @@ impl<'a> Trials<'a> {
         if others > totals[0] {
             self.add(Change::ChangedType, Measure::Unknown, [others, 0], [cells.len(), totals[1]]);
         }
-        if totals[0] < LINES_MIN {
-            return;
+        if totals[0] >= LINES_MIN {
+            self.add_histogram(numbers, known);
         }
+    }
+
+    /// Adds the tests of the numbers besides the usual ones. Even a few of them can show a new scale.
+    fn add_unusual(&mut self, cells: &[Cell<'_>], Unusual { besides, histogram }: &Unusual) {
+        let (besides, first) = (Vec::from_iter(besides.iter().map(|usual| usual.0)), self.trials.len());
+        let mut numbers = numbers_of(cells, histogram.unit);
+        numbers.retain(|number| !besides.contains(number));
+        if !numbers.is_empty() {
+            self.add_histogram(numbers, histogram);
+        }
+        for trial in &mut self.trials[first..] {
+            (trial.is_fallback, trial.besides) = (true, besides.clone());
+        }
+    }
+
+    fn add_histogram(&mut self, mut numbers: Vec<f64>, known: &Histogram) {
+        let (totals, unit) = ([numbers.len(), known.bins.iter().sum()], known.unit);
         numbers.sort_by(f64::total_cmp);
         let [min, max] = known.range.map(|end| end.0);
         let outside = numbers.iter().filter(|number| !(min..=max).contains(*number)).count();
@@ -134,6 +158,7 @@ impl<'a> Trials<'a> {
             measurements: at(percentile),
             bins: bins(&known.edges, &numbers).into_iter().zip(known.bins).map(<[usize; 2]>::from).collect(),
             is_fallback: false,
+            besides: Vec::new(),
         });
     }
 
@@ -149,8 +174,8 @@ impl<'a> Trials<'a> {
         // Among many rare values, some are listed by chance. They would then seem to lose.
         let is_nearly_whole = 20 * rest[1] <= totals[1];
         for (value, count) in count_values(cells) {
-            if let Some((key, before)) = entry(known, &value) {
-                listed.insert(key, (value.into_owned(), [count, *before]));
+            if let Some((shown, counts)) = entry(known, &value).and_then(|(key, _)| listed.get_mut(key)) {
+                (*shown, counts[0]) = (value.into_owned(), counts[0] + count);
                 rest[0] -= count;
             } else if count >= OCCURRENCES_MIN && count * totals[1] > rare_max * totals[0] {
                 // The baseline has the value at most `rare_max` times.
@@ -175,8 +200,15 @@ impl<'a> Trials<'a> {
         let largest = values.max_by(|(_, one), (_, other)| (one[0] - one[1]).total_cmp(&(other[0] - other[1])));
         let (measure, measurements) = largest.expect("the last entry is that of the unknown values");
         let change = if measure == Measure::Unknown { Change::NewValue } else { Change::Shift };
-        self.trials.push(Trial { change, measure, measurements, bins, is_fallback: true });
+        self.trials.push(Trial { change, measure, measurements, bins, is_fallback: true, besides: Vec::new() });
     }
+}
+
+/// Returns whether both sets have only booleans, which may be words in one and numbers in the other.
+fn are_booleans(cells: &[Cell<'_>], known: &Shape) -> bool {
+    let Shape::Values { counts, .. } = known else { return false };
+    let booleans = BTreeSet::from_iter(BOOLEANS.iter().filter_map(|boolean| entry(counts, boolean)));
+    booleans.len() == counts.len() && !counts.is_empty() && cells.iter().all(|cell| twin(&cell.value()).is_some())
 }
 
 fn shares(counts: [usize; 2], totals: [usize; 2]) -> [f64; 2] {

@@ -41,6 +41,8 @@ pub enum Parameter {
     Saved,
     /// The query, whose lines have more fields than it reads.
     Query,
+    /// The field with the unit, or a field that cannot be compared by units.
+    Unit,
 }
 
 impl Unmatched {
@@ -93,6 +95,7 @@ impl fmt::Display for Unmatched {
             Parameter::Each => "--each: ",
             Parameter::By => "--by: ",
             Parameter::Of => "--of: ",
+            Parameter::Unit => "--unit: ",
             Parameter::Saved | Parameter::Query => "",
         };
         write!(f, "{flag}{}", self.summary)

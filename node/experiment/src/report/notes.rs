@@ -1,7 +1,7 @@
 //! Puts a report into words: its verdict, the problems of the data, and what to do about them.
 
-use super::{Counts, Doubt, Finding, Note, Report, UNITS_MIN, Variant, Verdict, first_open, named_control};
-use crate::design::Design;
+use super::{Counts, Doubt, Estimate, Finding, Note, Report, UNITS_MIN, Variant, Verdict, first_open, named_control};
+use crate::design::{Design, Measure};
 use crate::events::Defect;
 use crate::units::VALUE_MAX;
 
@@ -43,9 +43,29 @@ pub(super) fn explain(
             notes.push(note);
             format!("No verdict: {reason}.")
         }
-        None => Vec::from_iter(report.variants[1..].iter().map(|variant| sentence(report, doubts, variant))).join(" "),
+        None => summary(report, doubts),
     };
     (summary, notes)
+}
+
+fn summary(report: &Report, doubts: &[Option<Doubt<'_>>]) -> String {
+    let mut sentences = Vec::new();
+    for variant in &report.variants[1..] {
+        sentences.push(sentence(report, doubts, variant));
+        let is_told = variant.verdict == Some(Verdict::Fail) || variant.verdict_with_mixed_units.is_some();
+        let trusted = (0..variant.outcomes.len()).filter(|at| !is_told && doubts[*at].is_none());
+        sentences.extend(trusted.filter_map(|at| risk(report, variant, at)));
+    }
+    let is_waiting = |variant: &Variant| {
+        let is_open = variant.verdict == Some(Verdict::NotEnoughData) && variant.verdict_with_mixed_units.is_none();
+        is_open && first_open(&report.outcomes, doubts, variant).is_some_and(|at| doubts[at].is_none())
+    };
+    if report.is_final {
+        sentences.push("This final test is valid once, at an end that did not depend on the results.".to_owned());
+    } else if report.variants.iter().any(is_waiting) {
+        sentences.push("If the experiment has reached its planned end, --final decides by the usual test.".to_owned());
+    }
+    sentences.join(" ")
 }
 
 fn sentence(report: &Report, doubts: &[Option<Doubt<'_>>], variant: &Variant) -> String {
@@ -62,6 +82,10 @@ fn sentence(report: &Report, doubts: &[Option<Doubt<'_>>], variant: &Variant) ->
         Verdict::NotEnoughData if is_small(variant) || is_small(&report.variants[0]) => {
             format!("No verdict on {name}: too few units.")
         }
+        Verdict::NotEnoughData if variant.verdict_with_mixed_units.is_some() => {
+            let units = counted(report.mixed_units, "unit");
+            format!("No verdict on {name}: counting the {units} in several variants in their first variant changes it.")
+        }
         Verdict::NotEnoughData => {
             let at = first_open(&report.outcomes, doubts, variant).unwrap_or(0);
             let open = source_name(at + 1);
@@ -72,11 +96,54 @@ fn sentence(report: &Report, doubts: &[Option<Doubt<'_>>], variant: &Variant) ->
                 }
                 Some(Doubt::FewValues) => format!("No verdict on {name}: too few units."),
                 Some(Doubt::MostlyLeftOut | Doubt::UnevenValues(_) | Doubt::UnevenStart(_)) | None => {
-                    format!("No verdict on {name} yet: the {open} needs more units, or has no difference.")
+                    undecided(report, variant, at)
                 }
             }
         }
     }
+}
+
+/// Explains the open outcome with the index `at`, about whose lines there is no doubt.
+fn undecided(report: &Report, variant: &Variant, at: usize) -> String {
+    let (name, open) = (&variant.name, source_name(at + 1));
+    let shows_harm = variant.outcomes.get(at).is_some_and(Estimate::shows_harm);
+    let needed = match variant.units_needed {
+        Some(units) => format!("If its values stay, about {} decide it.", counted(units, "more unit")),
+        None => "If its values stay, even far more units will not decide it; check its --tolerance.".to_owned(),
+    };
+    match (report.is_final, shows_harm) {
+        (true, true) => format!("No verdict on {name}: the {open} may be worse."),
+        (true, false) => format!("No verdict on {name}: the final test does not decide the {open}."),
+        (false, true) => format!("No verdict on {name} yet: the {open} may be worse. {needed}"),
+        (false, false) => {
+            format!("No verdict on {name} yet: the {open} needs more units, or has no difference. {needed}")
+        }
+    }
+}
+
+/// States the harm and the loss that is still possible in a guardrail, or in a goal that is within its tolerance.
+fn risk(report: &Report, variant: &Variant, at: usize) -> Option<String> {
+    let (name, found) = (source_name(at + 1), variant.outcomes[at].difference?);
+    let (loss, control) = (found.possible_loss?, report.variants[0].outcomes.get(at)?.value?.abs());
+    let size = |loss: f64| {
+        let relative = if control > 0.0 { format!(" ({}%)", rounded(100.0 * loss / control)) } else { String::new() };
+        match report.outcomes[at].measure {
+            Measure::Rate => format!("{} points{relative}", rounded(100.0 * loss)),
+            Measure::Sum | Measure::Mean => format!("{}{relative}", rounded(loss)),
+        }
+    };
+    let possible = format!("a loss of up to {} is still possible", size(loss));
+    match found.finding {
+        _ if found.shows_harm => Some(format!("The {name} shows harm of {}, and {possible}.", size(found.value.abs()))),
+        Finding::Better | Finding::Undecided if at == 0 => None,
+        Finding::Better => Some(format!("The {name} is better.")),
+        Finding::WithinTolerance | Finding::Undecided | Finding::Worse => Some(format!("In the {name}, {possible}.")),
+    }
+}
+
+/// Rounds to three significant digits.
+fn rounded(number: f64) -> f64 {
+    format!("{number:.2e}").parse().unwrap_or(number)
 }
 
 /// Returns why no variant can have a verdict, briefly and as a note.

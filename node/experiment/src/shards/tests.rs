@@ -19,8 +19,9 @@ struct Line {
     value: f64,
 }
 
-/// The variant and group of each unit, and the bits of its values, in ascending order.
-type Joined = Vec<Option<([String; 2], [Option<u64>; 3])>>;
+/// The variant and group of each unit, and the bits of its values, in ascending order. A unit in several variants has only
+/// the first.
+type Joined = Vec<Result<([String; 2], [Option<u64>; 3]), String>>;
 
 #[test]
 fn one_node_joins_in_one_pass_or_in_several() {
@@ -139,9 +140,9 @@ fn record(lines: &[Line], shards: Shards, bytes_max: usize) -> Result<Shards, Jo
 fn rows(units: &Units, names: &Names) -> Joined {
     let lists = names.lists();
     let row = |unit: crate::Unit<'_>| {
-        let pair = unit.variant_and_group()?;
+        let pair = unit.variant_and_group().ok_or_else(|| lists[0][usize::from(unit.first_variant())].clone())?;
         let values = [0, 1, 2].map(|at| unit.value(at).map(f64::to_bits));
-        Some(([0, 1].map(|list| lists[list][usize::from(pair[list])].clone()), values))
+        Ok(([0, 1].map(|list| lists[list][usize::from(pair[list])].clone()), values))
     };
     units.iter().map(row).collect()
 }
@@ -151,14 +152,15 @@ fn plain(lines: &[Line]) -> Joined {
     lines.iter().for_each(|line| units.entry(&line.keys[0]).or_default().push(line));
     for lines in units.values() {
         let of = |source| lines.iter().filter(move |line| line.source == source);
-        let Some(first) = of(0).min_by_key(|line| (line.time, &line.keys[2])) else { continue };
+        let Some(first) = of(0).min_by_key(|line| (line.time, &line.keys[1..])) else { continue };
         let value = |at: usize| {
             let values = Vec::from_iter(of(at + 1).filter(|line| line.time >= first.time).map(|line| line.value));
             let sum = values.iter().fold(0.0, |sum, value| sum + value);
             (!values.is_empty()).then(|| [1.0, sum, sum / values.len() as f64][at].to_bits())
         };
         let is_plain = of(0).all(|line| line.keys[1] == first.keys[1]);
-        joined.push(is_plain.then(|| ([first.keys[1].clone(), first.keys[2].clone()], [0, 1, 2].map(value))));
+        let row = ([first.keys[1].clone(), first.keys[2].clone()], [0, 1, 2].map(value));
+        joined.push(if is_plain { Ok(row) } else { Err(first.keys[1].clone()) });
     }
     joined.sort();
     joined

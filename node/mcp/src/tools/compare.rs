@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use logmesh_analysis::compare::{Finding, LINES_MIN, Measure, Report, Verdict};
-use logmesh_api::wording::measurement;
+use logmesh_analysis::compare::{Finding, LINES_MIN, Measure, Parameter, Report, Verdict};
+use logmesh_api::wording::{measured_field, measurement};
 use logmesh_base::time::TimeRange;
 use logmesh_logql::LogExpr;
 use schemars::JsonSchema;
@@ -28,6 +28,8 @@ pub(super) struct Compare {
     baseline_query: String,
     /// Another start for the baseline, such as now-25h. It is as long as the range.
     baseline_start: String,
+    /// A field such as user_id. One line of each value counts, so that a few busy users cause no differences.
+    unit: String,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Deserialize, JsonSchema)]
@@ -51,16 +53,33 @@ impl Tool for Compare {
         // The page compares a selection with the rest of its range.
         if baseline == query && baseline_range.end == range.start {
             let selection = format!("{}/{}", time(range.start), time(range.end));
-            call.link("/", &[("query", &query), ("start", &start), ("selection", &selection), ("compare", "true")]);
+            let mut place =
+                vec![("query", &*query), ("start", &*start), ("selection", &*selection), ("compare", "true")];
+            place.extend((!self.unit.is_empty()).then_some(("unit", &*self.unit)));
+            call.link("/", &place);
         }
-        let parameters =
-            [("query", &*query), ("baseline_query", &baseline), ("baseline_start", &start), ("baseline_end", &end)];
+        let parameters = [
+            ("query", &*query),
+            ("baseline_query", &baseline),
+            ("baseline_start", &start),
+            ("baseline_end", &end),
+            ("unit", &self.unit),
+        ];
         let report: Report = call.read("/logmesh/v1/compare", &parameters, "/data").await?;
         let total = call.count(&log).await?;
         call.fact("matching lines", total);
         call.fact("baseline", format!("{start} to {end}, {}", sentence(&baseline)));
         let (selected, others) = (report.selection.examined, report.baseline.examined);
         call.fact("examined", format!("{selected} of the matching lines, and {others} lines of the baseline"));
+        if let Some(units) = &report.units {
+            call.fact("units", format!("{} and {} of {}", units.selection, units.baseline, name(&units.field)));
+        }
+        let warnings =
+            report.unmatched.iter().filter(|it| it.parameter == Parameter::Unit).map(|it| it.summary.clone());
+        let warnings = Vec::from_iter(warnings.chain(report.repetition.iter().map(|it| it.advice("unit"))));
+        if !warnings.is_empty() {
+            call.fact("caution", sentence(&warnings.join("; ")));
+        }
         match report.verdict {
             Verdict::TooFewLines if total == 0 => explain(call, &self.selection.query, &log).await,
             Verdict::TooFewLines => call.fact("empty because", format!("each side needs at least {LINES_MIN} lines")),
@@ -98,11 +117,11 @@ fn row(finding: &Finding) -> String {
     format!("{}: {selection} vs {baseline}{with}", subject(finding))
 }
 
-fn subject(Finding { field, measure, .. }: &Finding) -> String {
+fn subject(finding @ Finding { field, measure, .. }: &Finding) -> String {
     match measure {
         Measure::Value { value } => format!("{}={}", name(field), name(value)),
         Measure::Presence => format!("any {}", name(field)),
-        Measure::Numbers { percentile, .. } => format!("percentile {percentile} of {}", name(field)),
+        Measure::Numbers { percentile, .. } => format!("percentile {percentile} of {}", name(&measured_field(finding))),
         // Only comparisons for drift have these.
         Measure::Outside { .. } | Measure::Numeric | Measure::Unknown => name(field),
     }

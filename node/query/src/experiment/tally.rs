@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use logmesh_experiment::{Arm, Counts, Coverage, Defect, Lines, Measure, Names, Sample, Units};
+use logmesh_experiment::{Arm, Counts, Coverage, Defect, Lines, Measure, Names, Sample, Unit, Units};
 use logmesh_logql::{Moments, usual_spelling};
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +12,9 @@ pub(crate) struct Tally {
     /// The sums for each variant and group.
     cells: BTreeMap<[String; 2], Cell>,
     mixed_units: u64,
+    /// The sums of these units for the variant that they saw first. Only the coordinator joins, so no message needs them.
+    #[serde(skip)]
+    mixed: BTreeMap<String, Cell>,
     defects: BTreeMap<(usize, Defect), u64>,
     /// The use of the lines of each outcome.
     coverage: BTreeMap<usize, Coverage>,
@@ -28,20 +31,17 @@ impl Tally {
     pub(in super::super) fn add(&mut self, units: &Units, measures: &[Measure], names: &Names) {
         let [variants, groups] = names.lists();
         let empty = Cell { units: 0, outcomes: vec![Moments::default(); measures.len()] };
-        let mut cells = vec![empty; variants.len() * groups.len()];
+        let (mut mixed, mut cells) = (vec![empty.clone(); variants.len()], vec![empty; variants.len() * groups.len()]);
         for unit in units.iter() {
-            let Some([variant, group]) = unit.variant_and_group() else {
-                self.mixed_units += 1;
-                continue;
+            let cell = match unit.variant_and_group() {
+                Some([variant, group]) => cells.get_mut(usize::from(variant) * groups.len() + usize::from(group)),
+                None => mixed.get_mut(usize::from(unit.first_variant())),
             };
-            let Some(cell) = cells.get_mut(usize::from(variant) * groups.len() + usize::from(group)) else { continue };
-            cell.units += 1;
-            for (at, moments) in cell.outcomes.iter_mut().enumerate() {
-                match unit.value(at) {
-                    Some(value) => moments.add(value),
-                    None => moments.count += u64::from(measures[at] != Measure::Mean),
-                }
-            }
+            cell.into_iter().for_each(|cell| cell.add(unit, measures));
+        }
+        for (variant, cell) in variants.iter().zip(&mixed).filter(|(_, cell)| cell.units > 0) {
+            self.mixed_units += cell.units;
+            self.mixed.entry(variant.clone()).or_default().merge(cell);
         }
         for (at, cell) in cells.iter().enumerate().filter(|(_, cell)| cell.units > 0) {
             let key = [variants[at / groups.len()].clone(), groups[at % groups.len()].clone()];
@@ -61,6 +61,7 @@ impl Tally {
         other.cells.into_iter().for_each(|(key, cell)| self.cells.entry(key).or_default().merge(&cell));
         other.defects.into_iter().for_each(|(key, count)| *self.defects.entry(key).or_default() += count);
         self.mixed_units += other.mixed_units;
+        other.mixed.into_iter().for_each(|(name, cell)| self.mixed.entry(name).or_default().merge(&cell));
         other.coverage.into_iter().for_each(|(at, coverage)| self.coverage.entry(at).or_default().merge(coverage));
     }
 
@@ -78,12 +79,16 @@ impl Tally {
                 groups.entry(group).or_default().insert(variant, cell.to_arm());
             }
         }
+        if !self.mixed.is_empty() {
+            variants.iter().for_each(|(name, cell)| self.mixed.entry(name.clone()).or_default().merge(cell));
+        }
         Counts {
             coverage: (0..outcomes).map(|at| self.coverage.remove(&at).unwrap_or_default()).collect(),
             alike_variants: alike(variants.keys()),
             variants: variants.into_iter().map(|(name, cell)| (name, cell.to_arm())).collect(),
             groups,
             mixed_units: self.mixed_units,
+            with_mixed_units: self.mixed.into_iter().map(|(name, cell)| (name, cell.to_arm())).collect(),
             defects: self.defects,
             is_incomplete: !is_complete,
         }
@@ -91,6 +96,17 @@ impl Tally {
 }
 
 impl Cell {
+    #[inline]
+    fn add(&mut self, unit: Unit<'_>, measures: &[Measure]) {
+        self.units += 1;
+        for (at, moments) in self.outcomes.iter_mut().enumerate() {
+            match unit.value(at) {
+                Some(value) => moments.add(value),
+                None => moments.count += u64::from(measures[at] != Measure::Mean),
+            }
+        }
+    }
+
     fn merge(&mut self, other: &Self) {
         self.units += other.units;
         self.outcomes.resize(other.outcomes.len(), Moments::default());

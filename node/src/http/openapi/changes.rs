@@ -97,6 +97,7 @@ fn saved() -> Vec<Operation> {
             text("each", "A field whose values are groups."),
             text("fields", "The only fields to save, with commas between them."),
             text("ignore", "Fields to leave out."),
+            text("unit", "A field such as the id of a user. One line of each value counts."),
             REPLACE,
         ])
         .takes(TEXT)

@@ -2,12 +2,13 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use logmesh_analysis::compare::{Drift, DriftOptions, Finding, LineSet, Report, THRESHOLD, field_name};
+use logmesh_analysis::compare::{Drift, DriftOptions, Finding, LineSet, Period, Report, THRESHOLD, field_name};
 use logmesh_analysis::words::with_keys;
 use logmesh_api::wording::describe;
 use logmesh_logql::{self as logql, Expr, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
 use logmesh_protocol::time::TimeRange;
 use logmesh_query::Against;
+use logmesh_runtime::clock::rfc3339;
 use serde_json::{Value, json};
 
 use super::super::baselines::read_choice;
@@ -29,6 +30,7 @@ pub(in super::super) async fn compare(State(app): State<SharedApp>, request: Htt
     let (mut report, completeness) =
         app.queries.compare(&request.scope, sets.clone(), threshold, choice).await?.into_parts();
     explain_empty_sets(&app, &request, &sets, &mut report).await?;
+    [report.range, report.baseline_range] = sets.each_ref().map(|set| Some(period(set)));
     request.answer(&json!(report).to_string(), &completeness)
 }
 
@@ -49,6 +51,10 @@ async fn drift(app: &App, request: &ReadRequest) -> Result<Response, Refused> {
     if let Some(earlier) = &earlier {
         app.queries.recount(scope, earlier, &mut drift.report.baseline).await?;
     }
+    let of_saved =
+        saved.as_ref().and_then(|about| Some(Period { start: about.start.clone()?, end: about.end.clone()? }));
+    (drift.report.range, drift.report.baseline_range) =
+        (Some(period(&selection)), earlier.as_ref().map(period).or(of_saved));
     let sets = Vec::from_iter([selection].into_iter().chain(earlier));
     if let Some(reason) = explain_empty_sets(app, request, &sets, &mut drift.report).await? {
         drift.reason = reason;
@@ -58,6 +64,10 @@ async fn drift(app: &App, request: &ReadRequest) -> Result<Response, Refused> {
         data["saved"] = json!(about);
     }
     request.answer(&data.to_string(), &completeness)
+}
+
+fn period(set: &LineSet) -> Period {
+    Period { start: rfc3339(set.range.start), end: rfc3339(set.range.end) }
 }
 
 /// Adds to a report why `by` and `of` have left the selection or the baseline empty, and returns the first reason.

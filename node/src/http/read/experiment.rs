@@ -6,10 +6,11 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::Response;
 use logmesh_analysis::words::{all_streams, is_meant_as_logql};
-use logmesh_experiment::{Design, Measure, OUTCOMES_MAX, Outcome, Tolerance};
+use logmesh_experiment::{Design, Measure, Note, OUTCOMES_MAX, Outcome, Tolerance};
 use logmesh_logql::{self as logql, Expr, FieldScan, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
 use logmesh_protocol::time::TimeRange;
 use logmesh_query::{Experiment, WordSearch};
+use logmesh_runtime::clock::rfc3339;
 use serde_json::json;
 
 use super::super::params::Params;
@@ -23,12 +24,16 @@ pub(in super::super) async fn experiment(
     request: HttpRequest,
 ) -> Result<Response, Refused> {
     let request = ReadRequest::read(&app, request).await?;
-    let experiment = read(&app, &request).await?;
-    let report = app.queries.experiment(&request.scope, experiment).await?;
+    let (experiment, earlier) = read(&app, &request).await?;
+    let range = experiment.range;
+    let mut report = app.queries.experiment(&request.scope, experiment).await?;
+    (report.result.start, report.result.end) = (Some(rfc3339(range.start)), Some(rfc3339(range.end)));
+    report.result.notes.extend(earlier);
     request.answer(&json!(report.result).to_string(), &report.completeness)
 }
 
-async fn read(app: &App, request: &ReadRequest) -> Result<Experiment, Refused> {
+/// Returns the experiment, and a note if it may have begun before its time range.
+async fn read(app: &App, request: &ReadRequest) -> Result<(Experiment, Option<Note>), Refused> {
     let (params, range) = (&request.params, request.range(SINCE)?);
     if range.nanos() == 0 {
         return Err(Refused::bad_request("the time range is empty"));
@@ -56,6 +61,9 @@ async fn read(app: &App, request: &ReadRequest) -> Result<Experiment, Refused> {
         sources.push(scan.map_err(bad_request)?);
         outcome.query = Expr::Log(log).to_string();
     }
+    let is_final = params.flag("final")?;
+    let scan = |range| FieldScan::new(&exposure, [units.clone(), variants.clone(), Vec::new()], None, range).ok();
+    let earlier = app.queries.earlier_exposures(&request.scope, range, scan).await;
     let design = Design {
         exposure: Expr::Log(exposure).to_string(),
         unit: units[0].to_owned(),
@@ -63,8 +71,9 @@ async fn read(app: &App, request: &ReadRequest) -> Result<Experiment, Refused> {
         outcomes,
         control: params.first("control").map(str::to_owned),
         split,
+        is_final,
     };
-    Ok(Experiment { design, range, sources, has_groups: by.is_some() })
+    Ok((Experiment { design, range, sources, has_groups: by.is_some() }, earlier))
 }
 
 /// Returns the outcomes, with their queries as they were typed. The nth value of a parameter belongs to the nth outcome.

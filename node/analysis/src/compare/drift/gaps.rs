@@ -66,7 +66,7 @@ pub(super) fn unread(samples: &Samples, profile: &Profile, choice: &Choice) -> O
 fn obstacle(field: &str, selection: &Cells<'_>, profile: &Profile, choice: &Choice) -> Option<&'static str> {
     let saved = profile.whole.fields.get(field);
     if !choice.allows(field) {
-        Some("it is ignored, or tells the two sets apart")
+        Some("it is ignored, is the unit, or tells the two sets apart")
     } else if !profile.choice.allows(field) {
         Some("the baseline was saved without it")
     } else if profile.choice.is_deployment(field) || saved.is_some_and(|saved| saved.shape == Shape::Unique) {
