@@ -90,7 +90,9 @@ fn a_canary_gets_the_same_verdict_on_five_nodes_with_repeated_lines_and_none_wit
     check(&mesh, 1, &format!("compare {RANKER} --by model_version --of 1,9"), (0, r#"no line has model_version="9""#));
     let [spread, once] = ["default", "once"].map(|tenant| {
         let output = check(&mesh, 3, &format!("{} --json --tenant {tenant}", canary(3)), (5, "out of range"));
-        serde_json::from_str::<Value>(&output).unwrap()["data"].clone()
+        let mut data = serde_json::from_str::<Value>(&output).unwrap()["data"].take();
+        assert!(data["range"].take()["start"].is_string() && data["baseline_range"].take()["end"].is_string());
+        data
     });
     assert_eq!(spread, once);
     assert_eq!([&spread["check"], &spread["baseline"]["lines"]], [&json!("fail"), &json!(10_100)]);
@@ -107,6 +109,58 @@ fn a_canary_gets_the_same_verdict_on_five_nodes_with_repeated_lines_and_none_wit
     mesh.wait_member(4, "a", "away");
     check(&mesh, 4, &saved, (6, "the answer is incomplete"));
     check(&mesh, 4, &format!("baseline save part {RANKER}"), (1, "would be incomplete"));
+}
+
+#[test]
+fn users_who_return_count_once_in_checks_baselines_and_alerts() {
+    let _turn = Weight::Light.turn();
+    let (mesh, now) = (Mesh::start(1, &[]), now_nanos() - 60_000_000_000);
+    // Versions 1 and 2 have the same kind of users. Version 6 logs the rare refunds in cents.
+    let (mut values, mut file) = (Vec::new(), "user_id,age,refund\n".to_owned());
+    for (version, user) in [1, 2, 6].into_iter().flat_map(|version| (1..=1_000).map(move |user| (version, user))) {
+        let age = features(version, user).2;
+        let refund = if user % 100 == 99 { (5 + user % 7) * if version == 6 { 100 } else { 1 } } else { 0 };
+        for _ in 0..(400 / user).max(1) {
+            let line = format!("version={version} user_id={version}-{user} age={age} refund={refund}");
+            values.push(json!([(now + values.len() as u64).to_string(), line]));
+            file.extend((version == 1).then(|| format!("{user},{age},{refund}\n")));
+        }
+    }
+    let body = json!({ "streams": [{ "stream": { "service_name": "ranker" }, "values": values }] }).to_string();
+    let pushed = mesh.client(0).post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes());
+    assert_eq!(pushed.unwrap().status, 204);
+    let (path, of) = (mesh.directory().join("users.csv"), |version| format!("{RANKER}|logfmt|version=\"{version}\""));
+    fs::write(&path, file).unwrap();
+    let canary = |rest| format!("compare {RANKER}|logfmt --by version --of 1,{rest}");
+    for (command, expected) in [
+        (canary("2"), (0, "user_id repeats (")),
+        (canary("2 --unit user_id"), (0, "units of user_id\nNo difference")),
+        (canary("2 --check"), (6, "no verdict: differences in age, but none if each user_id counts once")),
+        (canary("2 --check --unit user_id"), (0, "for each user_id: 1,000, and 1,000 in the baseline")),
+        (canary("6 --check --unit user_id"), (5, "refund (besides 0)")),
+        (format!("baseline save lines {}", of(1)), (0, "set --unit to user_id")),
+        (format!("baseline save logs {} --unit user_id", of(1)), (0, "1000 units of user_id")),
+        (format!("baseline save file --file {} --unit user_id", path.display()), (0, "1000 units of user_id")),
+        (format!("compare {} --saved logs --check", of(2)), (0, "Z, and the baseline from ")),
+        (format!("compare {} --saved file --check", of(2)), (0, "pass")),
+        (format!("compare {} --saved file --check", of(6)), (5, "refund (besides 0)")),
+    ] {
+        check(&mesh, 0, &command, expected);
+    }
+
+    let rule = |(name, version, saved, unit)| {
+        let annotations = json!({ "logmesh_condition": "difference", "logmesh_saved": saved, "logmesh_unit": unit, "logmesh_threshold": "0.1" });
+        json!({ "alert": name, "expr": format!("sum(count_over_time({}[1h]))", of(version)), "annotations": annotations })
+    };
+    // The rules of a group run in their order.
+    let rules = [("Same", 2, "logs", "user_id"), ("Lines", 2, "lines", ""), ("Cents", 6, "logs", "user_id")].map(rule);
+    let group = json!({ "name": "users", "interval": "1s", "rules": rules }).to_string();
+    assert_eq!(mesh.client(0).post("/loki/api/v1/rules/models", &[], group.as_bytes()).unwrap().status, 202);
+    let alerts = eventually(LONG_TIMEOUT, "two rules fire", || {
+        let alerts = mesh.client(0).json("/prometheus/api/v1/alerts").to_string();
+        (alerts.contains("refund (besides 0)") && alerts.contains("user_id repeats")).then_some(alerts)
+    });
+    assert!(!alerts.contains("Same"), "{alerts}");
 }
 
 #[test]

@@ -17,7 +17,8 @@ fn the_result_is_the_same_on_one_node_and_on_five_and_for_lines_sent_twice() {
     let (lines, expected) = shop();
     let alone = Mesh::start(1, &[SEALS_SOON]);
     push(&alone.client(0), &lines);
-    let report = ask(&alone.client(0), SHOP).json()["data"].take();
+    let form = format!("{SHOP}&start={}&end={}", start(), start() + 60_000_000_000);
+    let report = ask(&alone.client(0), &form).json()["data"].take();
     for (variant, (name, [units, buyers, cents])) in report["variants"].as_array().unwrap().iter().zip(expected) {
         assert_eq!((&variant["name"], &variant["units"]), (&json!(name), &json!(units)));
         for (at, sum) in [buyers as f64, cents as f64 / 100.0].into_iter().enumerate() {
@@ -44,7 +45,7 @@ fn the_result_is_the_same_on_one_node_and_on_five_and_for_lines_sent_twice() {
         ]
     );
     assert_eq!(report["groups"].as_array().unwrap().len(), 3);
-    let check = |client: &Client, when: &str| assert_eq!(ask(client, SHOP).json()["data"], report, "{when}");
+    let check = |client: &Client, when: &str| assert_eq!(ask(client, &form).json()["data"], report, "{when}");
     wait_sealed(&alone.client(0));
     check(&alone.client(0), "sealed");
     push(&alone.client(0), &lines);
@@ -182,6 +183,57 @@ fn lines_of_python_and_pandas_give_the_right_verdict() {
     let report =
         &ask(&mesh.client(0), "exposure=event:seen&unit=user.id&variant=arm&outcome=event:failed").json()["data"];
     assert_eq!(report["summary"], "No verdict: a variant has two spellings.");
+}
+
+#[test]
+fn verdicts_consider_harm_mixed_units_the_end_and_the_start() {
+    let _turn = Weight::Light.turn();
+    let (mesh, mut lines) = (Mesh::start(1, &[]), Vec::new());
+    for unit in 0..2000_u64 {
+        let (nth, is_new) = (unit / 2, unit % 2 == 1);
+        let mut add = |second: u64, event: &str, rest: &str| {
+            let line = format!("event={event} user.id={unit} {rest}");
+            lines.push(json!([(start() + unit + second * 1_000_000_000).to_string(), line]));
+        };
+        add(0, "seen", if is_new { "model=b" } else { "model=control" });
+        for (event, [old, new]) in [("bought", [200, 200]), ("clicked", [200, 250]), ("failed", [10, 16])] {
+            if nth < if is_new { new } else { old } {
+                add(1, event, "");
+            }
+        }
+        // Later, some of the control's buyers see the other variant.
+        if !is_new && nth < 80 {
+            add(100, "seen", "model=b");
+        }
+    }
+    push(&mesh.client(0), &lines);
+    let (early, late) = (format!("--to {}", start() + 50_000_000_000), format!("--from {}", start() + 1000));
+    for (code, flags, range, expected) in [
+        (
+            6,
+            "--outcome event:bought --tolerance 50% --guardrail event:failed",
+            &*early,
+            "guardrail 1 shows harm of 0.6 points (60%)",
+        ),
+        (
+            6,
+            "--outcome event:clicked",
+            &early,
+            "more units decide it. If the experiment has reached its planned end, --final",
+        ),
+        (0, "--outcome event:clicked --final", &early, "b is better than control. This final test is valid once"),
+        (
+            6,
+            "--outcome event:bought",
+            "--since 1d",
+            "counting the 80 units in several variants in their first variant changes it",
+        ),
+        (6, "--outcome event:bought", &late, "exposures of 1,000 units precede the time range"),
+    ] {
+        let said = run(&mesh, code, &format!("{flags} {range} --check"));
+        assert!(said.starts_with("Lines from ") && said.contains(expected), "{flags}: {said}");
+        assert_eq!(said.contains("precede the time range, counted"), range == late, "{said}");
+    }
 }
 
 #[test]

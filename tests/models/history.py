@@ -15,6 +15,9 @@ FEATURE_AGE_MAX = 24 * HOUR
 LEAK = 999_999.0
 LEAKING_USERS = ("corrected", "only late", "slow log", "fast clock")
 
+# Outcomes as programs log them, and their numbers.
+BOOLEANS = {True: 1, False: 0, "True": 1, "False": 0, "true": 1, "false": 0}
+
 
 def now() -> int:
     return time.time_ns() // 1000
@@ -110,7 +113,8 @@ class History:
 
     def outcome(self, prediction: Event) -> Event:
         delay = self.draws.choice([-1, 0, 1, SECOND, OUTCOME_WINDOW, OUTCOME_WINDOW + 1])
-        values = {"prediction_id": prediction.attributes["prediction_id"], "value": self.draws.randrange(1, 400) / 4}
+        value = self.draws.choice([self.draws.randrange(1, 400) / 4] * 6 + [*BOOLEANS])
+        values = {"prediction_id": prediction.attributes["prediction_id"], "value": value}
         return Event("outcome", prediction.timestamp + delay, values)
 
     def send(self, events: list[Event]) -> None:
@@ -150,7 +154,7 @@ class History:
             if prediction.acknowledged <= self.cutoff and at + OUTCOME_WINDOW <= self.cutoff:
                 identifier, user = prediction.attributes["prediction_id"], prediction.attributes["user_id"]
                 row = {"tenant": "default", **prediction.attributes, "budget": None, "visits": None, "device": None}
-                rows[identifier] = row | self.features_at(user, at) | {"outcome": self.result(identifier, at)}
+                rows[identifier] = row | self.features_at(user, at) | self.result(identifier, at)
         return rows
 
     def features_at(self, user: str, at: int) -> dict:
@@ -158,14 +162,15 @@ class History:
         valid = [event for event in known if at - FEATURE_AGE_MAX <= event.timestamp <= at]
         return max(valid, key=lambda event: (event.timestamp, event.acknowledged)).attributes if valid else {}
 
-    def result(self, identifier: str, at: int) -> float:
+    def result(self, identifier: str, at: int) -> dict:
         known = [
             event for event in self.named("outcome", prediction_id=identifier) if event.acknowledged <= self.cutoff
         ]
         timely = [event for event in known if at <= event.timestamp <= at + OUTCOME_WINDOW]
-        return max((event.attributes["value"] for event in timely), default=0)
+        values = [BOOLEANS.get(event.attributes["value"], event.attributes["value"]) for event in timely]
+        return {"outcome": max(values, default=0), "outcome_missing": not values}
 
 
 def pairs(attributes: dict) -> list[dict]:
-    kinds = {str: "stringValue", int: "intValue", float: "doubleValue"}
+    kinds = {str: "stringValue", int: "intValue", float: "doubleValue", bool: "boolValue"}
     return [{"key": key, "value": {kinds[type(value)]: value}} for key, value in attributes.items()]

@@ -55,6 +55,8 @@ def check_engines(history: History, names: list[str]) -> None:
     }
     expected = history.training_set()
     assert len(expected) > 400 and 100 < sum(row["outcome"] > 0 for row in expected.values()) < 400
+    labels = {(row["outcome"], row["outcome_missing"]) for row in expected.values()}
+    assert {(1, False), (0, False), (0, True)} <= labels
     all_times = []
     for name in names:
         rows = engines.ENGINES[name](**settings)

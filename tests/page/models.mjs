@@ -90,6 +90,12 @@ async function fillIn(page) {
   assert.deepEqual(await page.locator("details[open] .group").allInnerTexts(), ["de", "fr", "de", "fr"]);
   await look(page, "guardrail");
 
+  await page.getByLabel("Final test").selectOption("true");
+  await page.getByRole("textbox", { name: "Control" }).press("Enter");
+  await page.locator(".verdict", { hasText: /valid once.*Covers /s }).waitFor();
+  assert.match((await rowsOf(page, "Goal"))[1], /final test: \+6\.9 to \+13\.1 better$/);
+  await look(page, "final");
+
   // The command gives the same verdict.
   const command = `${await page.locator(".cmd code").innerText()} --check >/dev/null 2>&1; echo $?`;
   const env = { PATH: `${dirname(process.env.LOGMESH)}:${process.env.PATH}`, HOME: "/nonexistent" };
@@ -135,7 +141,7 @@ async function compareWithSaved(page) {
     }));
   await push([
     ...lines("training", n => ({ age: 20 + (n % 50), plan: "free", income: 1000 + (n % 7) })),
-    ...lines("ranker", n => ({ age: 12 * (20 + (n % 50)), plan: n % 3 ? "free" : NEW })),
+    ...lines("ranker", n => ({ age: 12 * (20 + (n % 50)), plan: n % 3 ? "free" : NEW, user_id: n % 300 })),
   ]);
   const saving = new URLSearchParams({ name: "training", query: '{service_name="training"}', each: "country" });
   const saved = await fetch(`${nodes[0]}/logmesh/v1/baseline?${saving}&since=1h`, { method: "POST" });
@@ -163,6 +169,10 @@ async function compareWithSaved(page) {
   await page.getByRole("heading", { name: "Within country=de" }).waitFor();
   assert.match(page.url(), /saved=training/);
   await look(page, "saved-baseline");
+  await page.getByRole("button", { name: "Count each once" }).click();
+  await page.getByText("Compared 300 and 600 units").waitFor();
+  assert.match(page.url(), /per=user_id/);
+  await look(page, "units");
   await finding("new value").getByRole("button", { name: "Only these" }).click();
   await eventually(async () => assert((await query(page)).endsWith(`plan="${NEW}"`)));
 

@@ -38,11 +38,13 @@ fn comparisons_cover_the_whole_mesh_however_lines_are_spread() {
     let client = mesh.client(0);
     let command = |more: &[&str]| run_logmesh(&[&["compare", QUERY, "--node", &client.url("")], more].concat());
     let (_, together, _) = command(&["--by", "version", "--of", "1.8,1.9", "--tenant", "together", "--json"]);
-    assert_eq!(serde_json::from_str::<serde_json::Value>(&together).unwrap()["data"], report);
+    let together = &serde_json::from_str::<serde_json::Value>(&together).unwrap()["data"];
+    ["verdict", "selection", "baseline", "findings"].iter().for_each(|name| assert_eq!(together[name], report[name]));
 
     let (_, printed, _) = command(&["--since", "5m", "--offset", "12m", "--ignore", "version"]);
+    assert!(printed.starts_with("Entries from ") && printed.contains("Z, and the baseline from "), "{printed}");
     let rows: Vec<String> =
-        printed.lines().skip(3).map(|row| row[5..].split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+        printed.lines().skip(4).map(|row| row[5..].split_whitespace().collect::<Vec<_>>().join(" ")).collect();
     assert_eq!(
         rows,
         ["20.0ms 110.0ms took, median", r#"0.0% 25.0% msg="no model""#, r#"0.0% 25.0% with cache="cold""#]

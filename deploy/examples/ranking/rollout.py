@@ -64,7 +64,10 @@ class Rollout:
         """Returns the command that asks whether both versions receive the same features."""
         versions = f"{self.service.current.model.version},{self.version}"
         query = f'{STREAM} | event_name="prediction"'
-        return ["compare", query, "--by", "model_version", "--of", versions, "--fields", "features_*", "--check"]
+        return [
+            *("compare", query, "--by", "model_version", "--of", versions),
+            *("--fields", "features_*", "--unit", "user_id", "--check"),
+        ]
 
     def experiment(self) -> list[str]:
         """Returns the command that asks whether more users click, and at most 3 in 100 more complain."""

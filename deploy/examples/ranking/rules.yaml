@@ -11,6 +11,7 @@ groups:
           logmesh_condition: difference
           logmesh_saved: training-$version
           logmesh_fields: features_*
+          logmesh_unit: user_id
           logmesh_threshold: "0.25"
       - alert: ModelTooOld
         expr: sum(count_over_time({service_name="ranker"} | event_name="prediction" | model_version="$version" [1h]))

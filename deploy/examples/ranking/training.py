@@ -50,7 +50,7 @@ def save_baseline(node: Node, version: str, rows: Sequence[Row]) -> None:
     """Saves the features with which a version was trained, under the names that predictions give them."""
     name = f"training-{version}"
     with (node.directory / f"{name}.csv").open("w", newline="") as file:
-        writer = csv.DictWriter(file, [field.name for field in fields(Profile)])
+        writer = csv.DictWriter(file, ["user_id", *(field.name for field in fields(Profile))])
         writer.writeheader()
-        writer.writerows(asdict(row.visit.profile) for row in rows)
-    node.show("baseline", "save", name, "--file", f"{name}.csv", "--prefix", "features")
+        writer.writerows({"user_id": row.visit.user, **asdict(row.visit.profile)} for row in rows)
+    node.show("baseline", "save", name, "--file", f"{name}.csv", "--prefix", "features", "--unit", "user_id")

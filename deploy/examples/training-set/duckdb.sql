@@ -49,9 +49,9 @@ matches AS (
     WHERE epoch_us(p.predicted_at) - epoch_us(f.timestamp) <= epoch(feature_age_max) * 1000000
 ),
 
--- The maximum does not count an outcome twice if it was logged twice.
+-- The maximum does not count an outcome twice if it was logged twice. The cast makes true 1 and false 0.
 results AS (
-    SELECT p.tenant, p.prediction_id, max(o.value) AS outcome
+    SELECT p.tenant, p.prediction_id, max(o.value::DOUBLE) AS outcome
     FROM closed_predictions AS p
     JOIN read_parquet('outcomes/*/date=*/*.parquet', hive_partitioning = false) AS o USING (tenant, prediction_id)
     CROSS JOIN settings
@@ -68,7 +68,8 @@ SELECT
         timestamp, time_unix_nano, accepted_at, service_name, severity_text, trace_id, span_id, body, labels, attributes,
         tenant, prediction_id, known_at
     ),
-    coalesce(r.outcome, 0) AS outcome
+    coalesce(r.outcome, 0) AS outcome,
+    r.outcome IS NULL AS outcome_missing
 FROM closed_predictions AS p
 LEFT JOIN matches AS f ON p.tenant = f.tenant AND p.prediction_id = f.prediction_id
 LEFT JOIN results AS r ON p.tenant = r.tenant AND p.prediction_id = r.prediction_id

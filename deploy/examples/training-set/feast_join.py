@@ -30,8 +30,10 @@ def labelled_predictions(cutoff: datetime, outcome_window: timedelta) -> pandas.
     outcomes = accepted_until(cutoff, "outcomes/default")
     outcomes = outcomes.merge(predictions[["prediction_id", "predicted_at"]], on="prediction_id")
     timely = (outcomes["timestamp"] - outcomes["predicted_at"]).between(timedelta(0), outcome_window)
-    values = outcomes[timely].groupby("prediction_id")["value"].max()
-    return predictions.assign(outcome=predictions["prediction_id"].map(values).fillna(0))
+    # The cast makes true 1 and false 0.
+    values = outcomes[timely].astype({"value": float}).groupby("prediction_id")["value"].max()
+    labels = predictions["prediction_id"].map(values)
+    return predictions.assign(outcome=labels.fillna(0), outcome_missing=labels.isna())
 
 
 def accepted_until(cutoff: datetime, directory: str) -> pandas.DataFrame:

@@ -44,9 +44,9 @@ current_features AS (
     WHERE timestamp = newest_known
 ),
 
--- The maximum does not count an outcome twice if it was logged twice.
+-- The maximum does not count an outcome twice if it was logged twice. The cast makes true 1 and false 0.
 results AS (
-    SELECT p.tenant, p.prediction_id, max(o.value) AS outcome
+    SELECT p.tenant, p.prediction_id, max(CAST(o.value AS DOUBLE)) AS outcome
     FROM closed_predictions AS p
     JOIN outcomes AS o ON p.tenant = o.tenant AND p.prediction_id = o.prediction_id
     WHERE o.accepted_at <= :cutoff AND o.timestamp BETWEEN p.predicted_at AND p.predicted_at + :outcome_window
@@ -61,7 +61,8 @@ SELECT
         timestamp, time_unix_nano, accepted_at, service_name, severity_text, trace_id, span_id, body, labels, attributes,
         tenant, user_id, known_at, replaced_at
     ),
-    coalesce(r.outcome, 0) AS outcome
+    coalesce(r.outcome, 0) AS outcome,
+    r.outcome IS NULL AS outcome_missing
 FROM closed_predictions AS p
 LEFT JOIN current_features AS f
     ON p.tenant = f.tenant AND p.user_id = f.user_id

@@ -11,7 +11,7 @@ import { withStage } from "./logql";
 import { members } from "./members";
 import { askOwn, bounds, getJson, type Reply, toMissing } from "./node";
 import { addressFor, adjust, type Answer, answer, place } from "./search";
-import { nanos, type Range } from "./time";
+import { describeBounds, nanos, type Range } from "./time";
 
 /** The answer of `/logmesh/v1/compare`. */
 interface Report {
@@ -19,6 +19,12 @@ interface Report {
   selection: { lines: number; examined: number };
   baseline: { lines: number; examined: number };
   findings: Finding[];
+  range?: { start: string; end: string };
+  baseline_range?: { start: string; end: string };
+  units?: { field: string; selection: number; baseline: number };
+  /** An id that repeats in lines that count as independent. */
+  repetition?: { field: string };
+  unmatched?: { parameter: string; summary: string }[];
   /** This and the following are only in a comparison with a saved baseline. */
   reason?: string;
   minor?: Finding[];
@@ -64,7 +70,8 @@ function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNod
   const panel = useRef<HTMLElement>(null);
   const [result, setResult] = useState<Reply<Report> | Error | null>(null);
   const { saved, options = {} } = place.value;
-  const given = Object.entries(options).map(pair => pair.join(" "));
+  const { unit = "", ...ofRule } = options;
+  const given = Object.entries(ofRule).map(pair => pair.join(" "));
   useLayoutEffect(() => panel.current!.focus(), []);
   useEffect(() => {
     const running = new AbortController();
@@ -76,7 +83,7 @@ function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNod
       show,
     );
     return () => running.abort();
-  }, [of.run, selection?.[0], selection?.[1], saved, given.join()]);
+  }, [of.run, selection?.[0], selection?.[1], saved, unit, given.join()]);
   const onKeyDown = (event: KeyboardEvent) => {
     if (event.key !== "Escape") return;
     event.stopPropagation();
@@ -114,12 +121,13 @@ function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNod
       </div>
       {given.length > 0 && <p class="note">As in the rule: {cut(given.join("; "), 600)}.</p>}
       {report && <Sections report={report} names={names} />}
+      {result && <UnitChoice unit={unit} report={report} />}
     </section>
   );
 }
 
 function Sections({ report, names }: { report: Report; names: string[] }): VNode {
-  const { findings, selection, baseline, minor = [], groups = [], left_out = [], each } = report;
+  const { findings, selection, baseline, minor = [], groups = [], left_out = [], each, range, baseline_range } = report;
   const list = (findings: Finding[]) => <Findings {...{ findings, names }} onChoose={uncover} />;
   const unjudged = groups.filter(({ verdict }) => verdict === "too_few_lines").length + (report.groups_left_out ?? 0);
   return (
@@ -147,9 +155,62 @@ function Sections({ report, names }: { report: Report; names: string[] }): VNode
         </p>
       )}
       {left_out.length > 0 && <p class="note">Not compared: {cut(left_out.join(", "), 600)}.</p>}
+      {range && (
+        <p class="note">
+          Covers {describeBounds(range)}
+          {baseline_range && `; the baseline covers ${describeBounds(baseline_range)}`}.
+        </p>
+      )}
       {[selection, baseline].some(size => size.examined < size.lines) && (
         <p class="note">
           Estimated from {count(selection.examined)} and {count(baseline.examined)} random lines.
+        </p>
+      )}
+    </>
+  );
+}
+
+/** Takes the field of which one line for each value counts, and offers an id that repeats. */
+function UnitChoice({ unit, report }: { unit: string; report?: Report }): VNode {
+  const { units, repetition, unmatched = [], reason = "" } = report ?? {};
+  const choose = (unit: string) => {
+    const options = { ...place.value.options, unit };
+    adjust({ options: Object.fromEntries(Object.entries(options).filter(([, value]) => value)) });
+  };
+  const warnings = unmatched.filter(({ parameter, summary }) => parameter === "unit" && !reason.includes(summary));
+  return (
+    <>
+      {warnings.map(({ summary }) => (
+        <p key={summary} class="note lacking">
+          {visible(summary)}
+        </p>
+      ))}
+      {repetition && (
+        <p class="note">
+          <bdi class="mono">{cut(repetition.field)}</bdi> repeats{units && " in the baseline"}, so chance can look like
+          a difference.{" "}
+          {!units && (
+            <button type="button" class="btn box" onClick={() => choose(repetition.field)}>
+              Count each once
+            </button>
+          )}
+        </p>
+      )}
+      <label class="note against">
+        One line for each
+        <input
+          class="mono"
+          key={unit}
+          defaultValue={unit}
+          placeholder={units?.field ?? "e.g. user_id"}
+          autocapitalize="off"
+          spellcheck={false}
+          onChange={event => choose(event.currentTarget.value.trim())}
+        />
+      </label>
+      {units && (
+        <p class="note">
+          Compared {count(units.selection)} and {plural(units.baseline, "unit")}.
         </p>
       )}
     </>
@@ -201,10 +262,11 @@ function compare({ query, range }: Answer, selection: Range | null, signal: Abor
   return askOwn<Report>("compare", params, signal);
 }
 
-function summary({ verdict, findings, selection, baseline, reason }: Report, hasSelection: boolean): string {
+function summary({ verdict, findings, selection, baseline, reason, units }: Report, hasSelection: boolean): string {
   if (reason) return visible(reason);
   if (verdict === "different") return plural(findings.length, "difference");
   if (verdict === "alike") return "Nothing stands out. All differences are small, or chance explains them.";
+  if (units) return "Too few units to compare.";
   const isSmall = selection.lines <= baseline.lines;
   if (!hasSelection)
     return `Too few ${isSmall ? "errors" : "other lines"} to compare. Drag over the graph to compare a time with the rest.`;

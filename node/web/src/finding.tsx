@@ -11,6 +11,8 @@ export type Finding = {
   selection: number;
   baseline: number;
   with?: Finding[];
+  /** The usual numbers of the field, which the sizes leave out. */
+  besides?: number[];
   /** Only a comparison with a saved baseline names the change. */
   change?: keyof typeof CHANGES;
 } & (
@@ -65,7 +67,8 @@ function Item({
   const texts = sizes.map(size => measurement(finding, size));
   const whole = finding.kind === "numbers" ? Math.max(...sizes.map(Math.abs)) || 1 : scale;
   const others = finding.with?.flatMap(one => (one.kind === "value" ? `${one.field}=${quoted(one.value)}` : []));
-  const also = others?.length ? visible(`with ${others.join(", ")}`) : "";
+  const besides = finding.besides ? `without the lines that have ${finding.besides.join(" or ")}` : "";
+  const also = others?.length ? visible(`with ${others.join(", ")}`) : besides;
   const change = (finding.change && CHANGES[finding.change]) ?? "";
   const title = `${visible(finding.field)} ${subject(finding)}`;
   const label = `${title}. ${names[0]}: ${texts[0]}. ${names[1]}: ${texts[1]}. ${also || change}`;

@@ -33,7 +33,9 @@ import { iso, parseSpanIn, parseTime, type Range, rangeOf, type Span, stepOf, wr
 import { askMetric, type Metric } from "./typed";
 import { guessQuery, type Search, textOf, traceSearch, translate, type Translation } from "./words";
 
-const COMPARE_OPTIONS = ["fields", "ignore", "threshold"] as const;
+const COMPARE_OPTIONS = ["fields", "ignore", "threshold", "unit"] as const;
+/** In an address, `unit` belongs to the chart. */
+const inAddress = (option: string): string => (option === "unit" ? "per" : option);
 export type CompareOptions = Partial<Record<(typeof COMPARE_OPTIONS)[number], string>>;
 
 /** Returns the options of a comparison for which `read` has a value. */
@@ -55,7 +57,7 @@ export interface Place extends Search {
   compare?: boolean;
   /** The name of the saved baseline that it compares with. */
   saved?: string;
-  /** Further parameters of the comparison, which the rule of an alert has set. */
+  /** Further parameters of the comparison, which the rule of an alert has set, and its unit. */
   options?: CompareOptions;
   /** Empty while the stream of `line` is not known. */
   query: string;
@@ -194,7 +196,7 @@ export function placeOf(params: URLSearchParams): Place {
     question: readQuestion(params),
     compare: params.get("compare") === "true",
     saved: params.get("saved") ?? "",
-    options: readCompareOptions(name => params.get(name)),
+    options: readCompareOptions(name => params.get(inAddress(name))),
     query: params.get("query") || (line && !words ? "" : ALL),
     words,
     trace,
@@ -221,7 +223,7 @@ export function addressFor(of: Place): string {
     if (columns.length) params.set("columns", columns.join());
     if (compare) params.set("compare", "true");
     if (compare && of.saved) params.set("saved", of.saved);
-    if (compare) for (const [name, value] of Object.entries(of.options ?? {})) params.set(name, value);
+    if (compare) for (const [name, value] of Object.entries(of.options ?? {})) params.set(inAddress(name), value);
   }
   if (view === "experiments" && of.experiment) writeDesign(of.experiment, params);
   if (view === "costs") for (const name of ["since", "query"]) if (of.costs?.[name]) params.set(name, of.costs[name]);

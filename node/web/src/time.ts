@@ -97,6 +97,10 @@ export function parseSpan(text: string, now = Date.now()): Span | null {
   return from < to ? { from, to } : null;
 }
 
+/** Describes the bounds of a range that a node has sent in RFC 3339. */
+export const describeBounds = ({ start, end }: { start: string; end: string }): string =>
+  describe({ from: Date.parse(start), to: Date.parse(end) })[1];
+
 /** Describes a range in words: its length, and its bounds. */
 export function describe(span: Span, [from, to] = rangeOf(span)): [string, string] {
   const sameDay = date(from) === date(to);

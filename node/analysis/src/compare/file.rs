@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 use twox_hash::XxHash3_64;
 
 use super::cells::composed;
+use super::choice::names_unit;
 use super::columns::COLUMNS_MAX;
 use super::runner::{TEXT_BYTES_MAX, encode};
 use super::sample::{Line, SampleLimit};
@@ -42,15 +43,16 @@ impl File<'_> {
         Ok(names)
     }
 
-    /// Returns the wanted fields of the rows as the selection.
+    /// Returns the wanted fields of the rows as the selection, and the ids, which show whether rows are independent.
     pub(super) fn sample(self, is_wanted: impl Fn(&str) -> bool) -> Result<Samples, String> {
         let mut samples = Samples::new(SampleLimit::first(1));
         for (at, row) in self.rows().enumerate() {
             let mut row = row?;
-            row.retain(|leaf| !leaf.value.is_empty() && is_wanted(&leaf.name));
+            row.retain(|leaf| !leaf.value.is_empty() && (is_wanted(&leaf.name) || names_unit(&leaf.name).is_some()));
             row.sort_by(|one, other| one.name.cmp(&other.name));
-            if let Some([one, other]) =
-                row.array_windows::<2>().find(|[it, next]| it.name == next.name && it.value != next.value)
+            if let Some([one, other]) = row
+                .array_windows::<2>()
+                .find(|[it, next]| it.name == next.name && it.value != next.value && is_wanted(&it.name))
             {
                 return Err(format!(
                     "the columns {:?} and {:?} both have the name {} in queries, which keep only ASCII letters and digits; \

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
 use super::cells::{Cell, Cells, count_values, numbers_of, twin};
-use super::choice::{Choice, is_code, is_counter, is_id_or_time, names_unit};
+use super::choice::{Choice, is_code, is_counter, is_id_or_time};
 use super::columns::{Table, is_clock};
 use super::file::File;
 use super::findings::OCCURRENCES_MIN;
@@ -120,9 +120,8 @@ impl Profile {
         let names = names.iter().map(String::as_str).collect();
         let each = each.map(|each| choice.known_name(prefix, &each, &names));
         let choice = choice.with_prefix(prefix, &names).or_all_of(prefix);
-        let samples = file.sample(|name| {
-            choice.allows(name) || each.as_deref() == Some(name) || choice.is_unit(name) || names_unit(name).is_some()
-        })?;
+        let samples =
+            file.sample(|name| choice.allows(name) || each.as_deref() == Some(name) || choice.is_unit(name))?;
         let profile = Self::of_samples(&samples, choice, each)?;
         if profile.fields() > FIELDS_MAX {
             return Err(format!(

@@ -2,6 +2,8 @@
 
 mod drift;
 mod names;
+mod scales;
+mod units;
 
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::coverage::Lines;
-use crate::design::IfEmpty;
+use crate::design::{Better, IfEmpty, Tolerance};
 
 #[test]
 fn intervals_and_tests_agree_with_scipy_and_statsmodels_to_four_digits() {
@@ -66,6 +66,89 @@ fn goal_and_guardrail_decide_together() {
         let report = Report::new(&design, &counts(&[("control", 10_000, &[1000, 1000]), ("b", 10_000, &hits)]));
         assert_eq!(report.verdict, expected, "{hits:?} {tolerances:?}");
         assert_eq!(report.winner.is_some(), expected == Pass && hits[0] > 1000);
+    }
+}
+
+#[test]
+fn a_guardrail_that_shows_harm_prevents_a_pass() {
+    use Verdict::{Fail, NotEnoughData, Pass};
+    for ([a, b], tolerance, is_final, verdict, words) in [
+        ([1000, 1000], "", false, Pass, "In the guardrail 1, a loss of up to 1.4"),
+        ([1000, 700], "", false, Pass, "The guardrail 1 is better."),
+        (
+            [1000, 1138],
+            "",
+            false,
+            NotEnoughData,
+            "The guardrail 1 shows harm of 1.38 points (13.8%), and a loss of up to",
+        ),
+        ([1000, 1138], "", true, Fail, "worse than control in the guardrail 1."),
+        ([10, 16], "", false, NotEnoughData, "the guardrail 1 may be worse"),
+        ([10, 16], "", true, NotEnoughData, "shows harm of 0.06 points (60%)"),
+        ([0, 3], "", false, NotEnoughData, "shows harm of 0.03 points, and"),
+        ([10, 16], "0.01", false, Pass, "In the guardrail 1, a loss of up to"),
+    ] {
+        let goal = Outcome { tolerance: "20%".parse().ok(), ..Outcome::default() };
+        let guardrail = Outcome { better: Better::Lower, tolerance: tolerance.parse().ok(), ..Outcome::default() };
+        let design = Design { outcomes: vec![goal, guardrail], is_final, ..Design::default() };
+        let report = Report::new(&design, &counts(&[("control", 10_000, &[1000, a]), ("b", 10_000, &[1000, b])]));
+        assert!(report.verdict == verdict && report.summary.contains(words), "{a} {b}: {}", report.summary);
+    }
+}
+
+#[test]
+fn a_final_test_is_corrected_for_several_variants() {
+    let report = |is_final, variants: &[(&str, u64, &[u64])]| {
+        Report::new(&Design { outcomes: vec![Outcome::default()], is_final, ..Design::default() }, &counts(variants))
+    };
+    // The p-value is 0.038.
+    let all: [(&str, u64, &[u64]); 3] = [("a", 10_000, &[1000]), ("b", 10_000, &[1090]), ("c", 10_000, &[1000])];
+    let (two, three, waiting) = (report(true, &all[..2]), report(true, &all), report(false, &all[..2]));
+    assert!(two.winner.is_some() && two.summary.contains("valid once"), "{}", two.summary);
+    assert!(three.winner.is_none() && !three.summary.contains("--final"), "{}", three.summary);
+    // statsmodels: confint_proportions_2indep(1090, 10000, 1000, 10000, method="newcomb", alpha=0.025)
+    let [low, high] = three.variants[1].outcomes[0].difference.unwrap().final_interval.unwrap();
+    assert!((low + 0.00069925).abs() < 1e-7 && (high - 0.01870353).abs() < 1e-7, "{low} {high}");
+
+    assert!(
+        waiting.summary.contains("more units decide it") && waiting.summary.contains("--final"),
+        "{}",
+        waiting.summary
+    );
+    let further = waiting.variants[1].units_needed.unwrap() / 2;
+    for (units, expected) in [(10_100 + further, Verdict::Pass), (10_000 + further * 9 / 10, Verdict::NotEnoughData)] {
+        let later = report(false, &[("a", units, &[units / 10]), ("b", units, &[(units * 109).div_ceil(1000)])]);
+        assert_eq!(later.verdict, expected, "{units}");
+    }
+    assert_eq!(report(false, &[all[0], all[2]]).variants[1].units_needed, None);
+}
+
+#[test]
+fn units_in_several_variants_must_not_change_the_verdict() {
+    use Verdict::{Fail, NotEnoughData, Pass};
+    // Each variant has 1,000 hits of 10,000 with the mixed units, or b has more.
+    for (mixed, b, tolerance, verdict, words) in [
+        (
+            [250, 0],
+            1000,
+            "",
+            NotEnoughData,
+            "counting the 250 units in several variants in their first variant changes it",
+        ),
+        ([0, 250], 1000, "", NotEnoughData, "changes it"),
+        ([250, 0], 1000, "30%", Pass, "b is within the tolerance of a."),
+        ([250, 0], 1400, "", Pass, "b is better than a."),
+        ([0, 250], 700, "", Fail, "b is worse"),
+    ] {
+        let outcomes = vec![Outcome { tolerance: tolerance.parse().ok(), ..Outcome::default() }];
+        let pure = counts(&[("a", 10_000 - mixed[0], &[1000 - mixed[0]]), ("b", 10_000 - mixed[1], &[b - mixed[1]])]);
+        let with_mixed_units = counts(&[("a", 10_000, &[1000]), ("b", 10_000, &[b])]).variants;
+        let report = Report::new(
+            &Design { outcomes, ..Design::default() },
+            &Counts { with_mixed_units, mixed_units: 250, ..pure },
+        );
+        assert!(report.verdict == verdict && report.summary.contains(words), "{mixed:?} {b}: {}", report.summary);
+        assert_eq!(report.winner.is_some(), b == 1400);
     }
 }
 

@@ -55,7 +55,7 @@ impl Tool for Compare {
             let selection = format!("{}/{}", time(range.start), time(range.end));
             let mut place =
                 vec![("query", &*query), ("start", &*start), ("selection", &*selection), ("compare", "true")];
-            place.extend((!self.unit.is_empty()).then_some(("unit", &*self.unit)));
+            place.extend((!self.unit.is_empty()).then_some(("per", &*self.unit)));
             call.link("/", &place);
         }
         let parameters = [

@@ -15,6 +15,10 @@ export interface Report {
   verdict: Verdict;
   summary: string;
   method: string;
+  final?: boolean;
+  /** The time range. */
+  start?: string;
+  end?: string;
   /** The LogQL that finds the exposures. */
   exposure: string;
   control: string | null;
@@ -57,6 +61,10 @@ export interface Difference {
   interval: Interval | null;
   /** Valid for any number of looks. It decides the finding. */
   sequence: Interval | null;
+  /** The interval of a final test, which decides instead. */
+  final_interval?: Interval | null;
+  /** Whether a guardrail looks worse, which prevents a pass. */
+  shows_harm?: boolean;
   finding: "better" | "worse" | "within_tolerance" | "undecided";
 }
 

@@ -11,7 +11,7 @@ export interface Design extends Record<(typeof TEXTS)[number], string> {
 
 export type Outcome = Record<(typeof OF_OUTCOME)[number], string>;
 
-const TEXTS = ["key", "exposure", "unit", "variant", "by", "control", "split"] as const;
+const TEXTS = ["key", "exposure", "unit", "variant", "by", "control", "split", "final"] as const;
 const OF_OUTCOME = ["outcome", "value", "per_unit", "better", "tolerance", "outcome_unit", "if_empty"] as const;
 
 /** The node's limit and its default. */
@@ -29,6 +29,7 @@ export function readDesign(params: URLSearchParams): Design {
   const length = Math.max(1, params.getAll("outcome").length);
   return {
     ...(texts as Record<(typeof TEXTS)[number], string>),
+    final: params.get("final") === "true" ? "true" : "",
     outcomes: Array.from({ length }, (_, at) => outcomeAt(params, at)),
     span: parseSpanIn(params) ?? DEFAULT_SPAN,
   };

@@ -72,6 +72,7 @@ const LABELS: Record<string, string> = {
   "--by": "Groups",
   "--control": "Control",
   "--split": "Intended split",
+  "--final": "Final test",
 };
 
 /** Replaces the flags in a message of the node with the labels of the form. Quoted values stay as they are. */
@@ -193,6 +194,13 @@ const Options = ({ draft, change }: PartProps): VNode => (
     <Text of={draft} change={change} name="split" label="Intended split" example="v1=90,v2=10">
       Needed if it is not even, as for a canary
     </Text>
+    <Choose
+      of={draft}
+      change={change}
+      name="final"
+      label="Final test"
+      options={{ "": "no, look as often as you like", true: "yes, once, at the planned end" }}
+    />
   </fieldset>
 );
 

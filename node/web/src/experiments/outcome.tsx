@@ -118,7 +118,8 @@ const FINDINGS = { better: "better", worse: "worse", within_tolerance: "within t
 function Row({ name, estimate: { units, value, difference }, isControl, isRate, reach }: RowProps): VNode {
   const write = difference ? writerOf(difference, isRate) : String;
   const between = ([low, high]: Interval) => `${write(low)} to ${write(high)}`;
-  const { relative = null, interval, sequence } = difference ?? {};
+  const { relative = null, interval, final_interval, shows_harm, finding } = difference ?? {};
+  const deciding = difference && decidingOf(difference);
   return (
     <tr class={difference?.finding}>
       <th scope="row">
@@ -133,12 +134,19 @@ function Row({ name, estimate: { units, value, difference }, isControl, isRate, 
         {relative !== null && <small>{signed(100 * relative, 1)}%</small>}
       </td>
       <td class="num">
-        {interval && between(interval)} {sequence && <small>at any time: {between(sequence)}</small>}
+        {interval && between(interval)}{" "}
+        {deciding && (
+          <small>
+            {final_interval ? "final test" : "at any time"}: {between(deciding)}
+          </small>
+        )}
       </td>
       <td class="drawn">{difference && <Drawing difference={difference} reach={reach} />}</td>
       <td>
         {difference ? (
-          <span class="badge">{FINDINGS[difference.finding]}</span>
+          <span class="badge">
+            {shows_harm && finding === "undecided" ? "may be worse" : FINDINGS[difference.finding]}
+          </span>
         ) : (
           <span class="dim">{isControl ? "control" : "–"}</span>
         )}
@@ -147,20 +155,23 @@ function Row({ name, estimate: { units, value, difference }, isControl, isRate, 
   );
 }
 
-const extentOf = ({ value, interval, sequence }: Difference): number[] => [
-  value,
-  ...(interval ?? []),
-  ...(sequence ?? []),
+const decidingOf = ({ final_interval, sequence }: Difference): Interval | null => final_interval ?? sequence;
+
+const extentOf = (difference: Difference): number[] => [
+  difference.value,
+  ...(difference.interval ?? []),
+  ...(decidingOf(difference) ?? []),
 ];
 
 /** The row has the same numbers as text. */
 function Drawing({ difference, reach }: { difference: Difference; reach: number }): VNode {
-  const { value, interval, sequence } = difference;
+  const { value, interval } = difference;
+  const deciding = decidingOf(difference);
   const x = (n: number) => `${50 + (47 * n) / reach}%`;
   const line = (kind: string, [low, high]: Interval) => <line class={kind} x1={x(low)} x2={x(high)} y1="10" y2="10" />;
   return (
     <svg aria-hidden="true" height="20" width="100%">
-      {sequence && line("sequence", sequence)}
+      {deciding && line("sequence", deciding)}
       {interval && line("interval", interval)}
       <circle cx={x(value)} cy="10" r="4.5" />
     </svg>

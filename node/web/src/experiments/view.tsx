@@ -10,6 +10,7 @@ import { type Reply, tenant, toMissing } from "../node";
 import { go, place, placeOf } from "../search";
 import { HOME } from "../send";
 import { Command, shellWord } from "../shell";
+import { describeBounds } from "../time";
 import { sentence } from "../translation";
 import { evaluate, type Report, type Variant } from "./api";
 import { canRun, type Design, flagsOf, readDesign } from "./design";
@@ -112,10 +113,11 @@ function Completeness({ reply: { complete, missing = [], warnings = [] } }: { re
 
 const VERDICTS = { pass: "Pass", fail: "Fail", not_enough_data: "No verdict" };
 
-const Verdict = ({ report: { verdict, summary } }: { report: Report }): VNode => (
+const Verdict = ({ report: { verdict, summary, start, end } }: { report: Report }): VNode => (
   <div class={`verdict ${verdict}`}>
     <h2>{VERDICTS[verdict]}</h2>
     <p>{visible(withLabels(summary).replace(/^No verdict: (.)/, (_, first: string) => first.toUpperCase()))}</p>
+    {start && end && <p class="dim">Covers {describeBounds({ start, end })}</p>}
   </div>
 );
 
@@ -124,7 +126,9 @@ function Details({ report, design }: { report: Report; design: Design }): VNode 
   const flags = [...flagsOf(design), ["node", HOME.href.slice(0, -1)]];
   if (tenant.value) flags.push(["tenant", tenant.value]);
   // After a space, a value such as `-level:debug` would be read as a flag.
-  const words = flags.map(([flag, value]) => `--${flag}${value[0] === "-" ? "=" : " "}${shellWord(value)}`);
+  const words = flags.map(([flag, value]) =>
+    flag === "final" ? "--final" : `--${flag}${value[0] === "-" ? "=" : " "}${shellWord(value)}`,
+  );
   return (
     <>
       {notes.length > 0 && (
@@ -139,8 +143,9 @@ function Details({ report, design }: { report: Report; design: Design }): VNode 
       <footer>
         {variants.length > 1 && outcomes.length > 0 && (
           <p class="dim">
-            The thick bar is the 95% interval, which holds for a single look. The thin line holds at any time, however
-            often you look, and decides. Its method: {method}.
+            The thick bar is the 95% interval, which holds for a single look. The thin line{" "}
+            {report.final ? "corrects it for several variants" : "holds at any time, however often you look"}, and
+            decides. Its method: {method}.
           </p>
         )}
         <Command text={`logmesh experiment ${words.join(" ")}`}>With --check, a script gets the verdict.</Command>
