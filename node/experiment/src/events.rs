@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::design::Measure;
+use crate::partition::PIECE_EVENTS_MAX;
 
 /// A line of an experiment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -123,6 +124,3 @@ pub(crate) fn detail_of(pair: [u8; 2]) -> u64 {
 pub(crate) fn pair_of(detail: u64) -> [u8; 2] {
     (detail as u16).to_le_bytes()
 }
-
-/// Maximum events of a list that is sent: 2 MiB.
-const PIECE_EVENTS_MAX: usize = 1 << 16;

@@ -10,6 +10,7 @@ mod coverage;
 mod design;
 mod events;
 mod names;
+mod partition;
 mod report;
 mod shards;
 mod statistics;
@@ -19,10 +20,11 @@ pub use coverage::{Coverage, Lines};
 pub use design::{Better, Design, IfEmpty, Measure, OUTCOMES_MAX, Outcome, Split, Tolerance};
 pub use events::{Defect, EventList};
 pub use names::{GROUPS_MAX, Names, VARIANTS_MAX};
+pub use partition::SHARDS;
 pub use report::{
     Arm, Counts, Difference, Estimate, Finding, Group, Note, Report, SplitCheck, UNITS_MIN, Variant, Verdict,
 };
-pub use shards::{Recorder, SHARDS, Shard, Shards};
+pub use shards::{Recorder, Shard, Shards};
 pub use statistics::Sample;
 pub use units::{Unit, Units, VALUE_MAX};
 

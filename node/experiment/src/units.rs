@@ -7,6 +7,7 @@ use crate::coverage::{Coverage, Lines};
 use crate::design::Measure;
 use crate::events::{Defect, Event, EventList, Role, pair_of};
 use crate::names::{Names, VARIANTS, VARIANTS_MAX};
+use crate::partition::place_of;
 
 /// The units of a shard, in a table with linear probing.
 ///
@@ -127,7 +128,7 @@ impl Units {
     /// Loads the first slots of events into the cache. These loads overlap, unlike those between the branches of a search.
     fn fetch(&self, events: &[Event]) {
         let load = |at: usize| self.words.get(at).copied().unwrap_or(0);
-        let starts = events.iter().map(|event| self.home(event.unit) * self.width);
+        let starts = events.iter().map(|event| place_of(event.unit, self.slots) * self.width);
         black_box(starts.fold(0, |all, start| all ^ load(start) ^ load(start + CACHE_LINE_WORDS)));
     }
 
@@ -196,16 +197,10 @@ impl Units {
         }
     }
 
-    /// Returns the first slot in which a unit can be. The highest byte of its hash has chosen the shard.
-    #[inline]
-    fn home(&self, unit: u64) -> usize {
-        ((u128::from(unit << 8) * self.slots as u128) >> 64) as usize
-    }
-
     /// Returns the index of the first word of the slot that has a unit, or that would take it.
     #[inline]
     fn find(&self, unit: u64) -> usize {
-        let mut start = self.home(unit) * self.width;
+        let mut start = place_of(unit, self.slots) * self.width;
         while self.words[start] != unit && self.words[start] != 0 {
             start = if start + self.width == self.words.len() { 0 } else { start + self.width };
         }

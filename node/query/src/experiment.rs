@@ -1,22 +1,18 @@
-//! Runs an experiment over the whole mesh. Each pass covers as many shards of the units as fit into the memory.
+//! Runs an experiment over the whole mesh.
 
 mod earlier;
 mod tally;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Instant;
 
 use logmesh_experiment::{Design, EventList, Measure, Names, Report, SHARDS, Units};
 use logmesh_logql::{Budget, FieldScan};
-use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::TimeRange;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::tally::Tally;
-use super::completeness::combine;
 use super::error::QueryError;
-use super::passes::SENT_BYTES_MAX;
+use super::join::{Join, Method};
 use super::service::{Evaluated, QueryService};
 use super::tenants::Scope;
 use super::wire::{Outcome, Work};
@@ -53,15 +49,11 @@ pub(crate) struct UnitScan {
     pub(super) budget: Budget,
 }
 
-/// How a scan returns its lines. Each method costs more than the one before, and is used if that one is not exact.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Method {
-    /// As a tally. Exact if there is no other scan.
-    Join,
-    /// As events that identify their streams. Exact if no two are equal.
-    List,
-    /// As events that identify their entries, for which the store must rebuild the lines.
-    ListExactly,
+/// The passes of an experiment so far.
+struct Passes {
+    scan: UnitScan,
+    names: Names,
+    tally: Tally,
 }
 
 /// A part of the result of a scan.
@@ -93,57 +85,35 @@ impl Piece {
 }
 
 impl QueryService {
-    /// Returns the report of an experiment. The limits of time and of scanned bytes apply to the sum of all passes.
+    /// Returns the report of an experiment.
     pub async fn experiment(
         &self,
         scope: &Scope,
         Experiment { design, range, sources, has_groups }: Experiment,
     ) -> Result<Evaluated<Report>, QueryError> {
         let measures = Vec::from_iter(design.outcomes.iter().map(|outcome| outcome.measure));
-        let is_alone = self.live_nodes() == 1 && !self.coordinator.reads_archive(range).await;
-        let (method, seed) = (if is_alone { Method::Join } else { Method::List }, rand::random());
-        let mut scan =
+        let (method, seed) = (Method::Join, rand::random());
+        let scan =
             UnitScan { range, sources, measures, seed, first: 0, method, bytes_max: 0, budget: Budget::default() };
-        let (mut tally, names, mut completeness) = (Tally::default(), Arc::new(Names::default()), None::<Completeness>);
-        let (began, mut admitted, mut bytes) = (Instant::now(), None, 0);
-        while scan.first < SHARDS {
-            if began.elapsed() > self.timeout {
-                return Err(QueryError::TimedOut(self.timeout));
-            }
-            scan.bytes_max = self.shard_bytes_max(scan.method) as u64;
-            let results = self.scan_with(scope, Work::Experiment(Box::new(scan.clone())), admitted).await?;
-            bytes += results.bytes;
-            self.limiter.readers(&scope.tenants).check_scanned(bytes)?;
-            let (done, names, outcomes) = (scan.clone(), names.clone(), results.outcomes);
-            let joined = self.run_blocking(move || join(&done, &names, outcomes)).await??;
-            admitted = results.admitted.inspect(|admitted| admitted.release());
-            let Some((end, more)) = joined else {
-                scan.method = if scan.method == Method::Join { Method::List } else { Method::ListExactly };
-                continue;
-            };
-            tally.merge(more);
-            scan.first = end.max(scan.first + 1);
-            match &mut completeness {
-                Some(all) => combine(all, results.completeness),
-                None => completeness = Some(results.completeness),
-            }
-        }
-        let completeness = completeness.expect("there is a pass");
+        let passes = Passes { scan, names: Names::default(), tally: Tally::default() };
+        let Evaluated { result: Passes { tally, .. }, completeness, admitted } =
+            self.join(scope, range, passes).await?;
         let is_complete = !completeness.has_gap();
-        self.metrics.queries.inc();
-        self.metrics.queries_incomplete.inc_by(u64::from(!completeness.complete));
         let report = move || Report::new(&design, &tally.into_counts(design.outcomes.len(), has_groups, is_complete));
         Ok(Evaluated { result: self.run_blocking(report).await?, completeness, admitted })
     }
+}
 
-    /// Returns the memory for the shards of a scan. A join sends and merges nothing, so it takes the budgets of these stages,
-    /// too. The lists of all nodes share one budget.
-    fn shard_bytes_max(&self, method: Method) -> usize {
-        let bytes = self.coordinator.admission.budget().bytes_max();
-        match method {
-            Method::Join => 3 * bytes,
-            Method::List | Method::ListExactly => (bytes / self.live_nodes()).min(SENT_BYTES_MAX),
-        }
+impl Join for Passes {
+    fn work(&self, first: usize, method: Method, bytes_max: u64) -> Work {
+        Work::Experiment(Box::new(UnitScan { first, method, bytes_max, ..self.scan.clone() }))
+    }
+
+    fn add(&mut self, method: Method, outcomes: Vec<Outcome>) -> Result<Option<usize>, QueryError> {
+        self.scan.method = method;
+        let Some((end, more)) = join(&self.scan, &self.names, outcomes)? else { return Ok(None) };
+        self.tally.merge(more);
+        Ok(Some(end))
     }
 }
 

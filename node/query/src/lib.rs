@@ -23,6 +23,7 @@ mod export;
 mod fields;
 mod grafana;
 mod horizon;
+mod join;
 mod largest;
 mod line;
 mod local;

@@ -2,6 +2,7 @@
 
 mod experiment;
 mod export;
+mod fields;
 mod footprints;
 mod slots;
 mod spans;

@@ -6,6 +6,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::*;
+use crate::SHARDS;
 
 const MEASURES: [Measure; 3] = [Measure::Rate, Measure::Sum, Measure::Mean];
 

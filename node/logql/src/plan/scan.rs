@@ -105,7 +105,11 @@ impl<'a> PartScan<'a> {
     }
 
     /// Returns a reader for `fields`, if this is the scan of its part.
-    pub fn field_reader(&self, fields: &FieldScan, interrupt: &Interrupt) -> Result<FieldReader, PlanError> {
+    pub fn field_reader<const KEYS: usize>(
+        &self,
+        fields: &FieldScan<KEYS>,
+        interrupt: &Interrupt,
+    ) -> Result<FieldReader<KEYS>, PlanError> {
         match &self.work {
             Work::Metric { leaves, .. } if leaves.len() == 1 => FieldReader::new(&leaves[0], fields, interrupt),
             Work::Metric { .. } | Work::Log(_) => Err(PlanError::Unsupported("not a scan of fields".to_owned())),

@@ -23,7 +23,8 @@ use crate::spelling::boolean;
 
 /// The fields to read from the entries of a log query.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct FieldScan {
+#[serde(bound(serialize = "[Vec<String>; KEYS]: Serialize", deserialize = "[Vec<String>; KEYS]: Deserialize<'de>"))]
+pub struct FieldScan<const KEYS: usize = 3> {
     part: Part,
     /// The labels for each key. The first one with a value counts.
     keys: [Vec<String>; KEYS],
@@ -31,7 +32,7 @@ pub struct FieldScan {
 
 /// Evaluates the rows of a [`FieldScan`]. It belongs to one thread.
 #[derive(Debug)]
-pub struct FieldReader {
+pub struct FieldReader<const KEYS: usize = 3> {
     matcher: StreamMatcher,
     pipeline: Pipeline,
     origins: Origins,
@@ -43,14 +44,14 @@ pub struct FieldReader {
     metadata: Pairs,
     fields: Fields,
     /// The results of the pipeline in the current block, and the text of their keys.
-    found: Vec<Found>,
+    found: Vec<Found<KEYS>>,
     text: Vec<u8>,
     needs_text: bool,
 }
 
 /// An entry that has passed the filters.
 #[derive(Clone, Copy, Debug)]
-pub struct FieldEntry<'a> {
+pub struct FieldEntry<'a, const KEYS: usize = 3> {
     /// The index of its row.
     pub row: usize,
     /// The index of its stream in [`Rows::streams`].
@@ -76,13 +77,13 @@ pub enum FieldSample {
 
 /// The result of the pipeline for an excerpt. Each value comes with the column in which the scan may have detached it.
 #[derive(Debug)]
-struct Found {
+struct Found<const KEYS: usize> {
     keys: [(Range<usize>, Option<usize>); KEYS],
     sample: (FieldSample, Option<usize>),
     has_error: bool,
 }
 
-impl FieldScan {
+impl<const KEYS: usize> FieldScan<KEYS> {
     /// Returns the selectors of the streams that it reads.
     pub fn selectors(&self) -> &[StreamMatcher] {
         self.part.selectors()
@@ -120,8 +121,8 @@ impl FieldScan {
     }
 }
 
-impl FieldReader {
-    pub(crate) fn new(leaf: &Leaf, scan: &FieldScan, interrupt: &Interrupt) -> Result<Self, PlanError> {
+impl<const KEYS: usize> FieldReader<KEYS> {
+    pub(crate) fn new(leaf: &Leaf, scan: &FieldScan<KEYS>, interrupt: &Interrupt) -> Result<Self, PlanError> {
         let (stages, names, range) = (leaf.live_stages(), leaf.names(), scan.part.range());
         let output = names.as_deref().map_or(Output::All, Output::Names);
         let (metadata, fields, found, text) = Default::default();
@@ -148,7 +149,7 @@ impl FieldReader {
     }
 
     /// Calls `take` for each entry that passes the filters. Leaves out entries once the query is interrupted.
-    pub fn read(&mut self, rows: &Rows, mut take: impl FnMut(FieldEntry<'_>)) {
+    pub fn read(&mut self, rows: &Rows, mut take: impl FnMut(FieldEntry<'_, KEYS>)) {
         let needs_metadata = self.pipeline.needs_metadata(rows);
         let mut outcomes: Outcomes<'_, Option<u32>> = Outcomes::new(rows, needs_metadata);
         let parses_each = self.reads_lines && rows.excerpts.is_none();
@@ -214,7 +215,7 @@ impl FieldReader {
 
     /// Returns the entry of a row, with its detached values.
     #[inline(always)]
-    fn entry<'a>(&'a self, found: &Found, rows: &'a Rows, stream: usize, row: usize) -> FieldEntry<'a> {
+    fn entry<'a>(&'a self, found: &Found<KEYS>, rows: &'a Rows, stream: usize, row: usize) -> FieldEntry<'a, KEYS> {
         let key = |at: usize| {
             let (range, column) = &found.keys[at];
             let detached = |keys: &'a Keys| Some(keys.get(keys.code(row)? as usize));
@@ -225,7 +226,11 @@ impl FieldReader {
         };
         let detached = found.sample.1.and_then(|at| rows.detached.samples.get(at)?.get(row).copied());
         let sample = detached.filter(|number| !number.is_nan()).map_or(found.sample.0, FieldSample::Number);
-        FieldEntry { row, stream, keys: [key(0), key(1), key(2)], sample, has_error: found.has_error }
+        let mut keys = [&[][..]; KEYS];
+        for (at, place) in keys.iter_mut().enumerate() {
+            *place = key(at);
+        }
+        FieldEntry { row, stream, keys, sample, has_error: found.has_error }
     }
 }
 
@@ -243,6 +248,3 @@ pub fn label_of(field: &str) -> String {
     push_sanitized(&mut label, field.as_bytes());
     label
 }
-
-/// Number of keys of a scan.
-const KEYS: usize = 3;

@@ -1,14 +1,13 @@
 //! The part of a node in an experiment: reads the exposures, and then each outcome.
 
-use std::ops::ControlFlow;
-
 use logmesh_experiment::{Defect, JoinError, Lines, Measure, OUTCOMES_MAX, Recorder, SHARDS, Shard, Shards, VALUE_MAX};
 use logmesh_logql::{FieldEntry, FieldReader, FieldSample, Lease, Repeated, id_spelling};
-use logmesh_protocol::rows::{Counting, LineText, Rows};
+use logmesh_protocol::rows::Rows;
 use parking_lot::Mutex;
 
-use super::{EachEntry, RUNNERS_MAX, ReadStats, Receiver, RowRequest, Run};
-use crate::experiment::{Method, Piece, Tally, UnitScan};
+use super::{ReadStats, Run};
+use crate::experiment::{Piece, Tally, UnitScan};
+use crate::join::Method;
 use crate::wire::{Outcome, Scanned};
 
 /// The state that all threads of a pass share.
@@ -22,7 +21,6 @@ struct Pass<'a> {
 
 /// The state of a thread that reads a source.
 struct Worker<'a> {
-    reader: FieldReader,
     recorder: Recorder<'a>,
     /// The measure of the outcome, or `None` for the exposure.
     measure: Option<Measure>,
@@ -67,46 +65,14 @@ impl Run<'_> {
 
     /// Reads a source on all threads of the scan. Returns `None` if excerpts are not enough.
     fn source(&self, pass: &Pass<'_>, source: usize) -> Result<Option<(ReadStats, Lines)>, String> {
-        let (fields, part) = (&pass.scan.sources[source], pass.scan.sources[source].part());
-        let scan = part.scan().map_err(|error| error.to_string())?;
-        let counter = scan.counter(self.cancelled).map_err(|error| error.to_string())?.ok_or("not a scan of fields")?;
-        let (lines, counting): (_, &dyn Counting) = match scan.shorten() {
-            _ if pass.reads_lines => (LineText::Lines, &EachEntry { reads_metadata: true }),
-            _ if !scan.needs_lines() => (LineText::Lengths, &counter.each_entry()),
-            shorten => (shorten.map_or(LineText::Lines, LineText::Excerpts), &counter.each_entry()),
-        };
-        let wanted = RowRequest {
-            range: part.range(),
-            matches: &|labels| part.matches(labels),
-            required: &part.required(),
-            condition: Some(scan.condition()),
-            tests: &scan.line_tests(self.cancelled),
-            newest_first: false,
-            lines,
-            counting: Some(counting),
-        };
-        let workers: [Mutex<Option<Worker<'_>>>; RUNNERS_MAX] = Default::default();
-        let add = |rows: &Rows| {
-            let idle = workers.iter().find_map(Mutex::try_lock);
-            let worker = &mut *idle.unwrap_or_else(|| workers[rand::random_range(0..RUNNERS_MAX)].lock());
-            let worker = match worker {
-                Some(worker) => worker,
-                None => worker.insert(Worker {
-                    reader: scan.field_reader(fields, self.cancelled).map_err(|error| error.to_string())?,
-                    recorder: pass.shards.recorder(source),
-                    measure: source.checked_sub(1).map(|at| pass.scan.measures[at]),
-                    lines: Lines::default(),
-                }),
-            };
-            let added = self.cancelled.within(|| worker.add(pass.scan, rows));
-            added.and_then(|()| pass.shrink()).map_err(|error| error.to_string())?;
-            Ok(if worker.reader.needs_text() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-        };
-        let (mut read, mut lines) = (self.scan(&wanted, Receiver::Unordered(&add))?, Lines::default());
-        for worker in workers.into_iter().filter_map(Mutex::into_inner) {
-            if worker.reader.needs_text() {
-                return Ok(None);
-            }
+        let measure = source.checked_sub(1).map(|at| pass.scan.measures[at]);
+        let worker = || Worker { recorder: pass.shards.recorder(source), measure, lines: Lines::default() };
+        let read = self.read_fields(&pass.scan.sources[source], pass.reads_lines, worker, |worker, reader, rows| {
+            worker.add(pass.scan, reader, rows).and_then(|()| pass.shrink())
+        });
+        let Some((mut read, workers)) = read? else { return Ok(None) };
+        let mut lines = Lines::default();
+        for worker in workers {
             read.rows_kept += worker.lines.total();
             lines.add(worker.lines);
             worker.recorder.finish();
@@ -125,7 +91,7 @@ impl Pass<'_> {
 }
 
 impl Worker<'_> {
-    fn add(&mut self, scan: &UnitScan, rows: &Rows) -> Result<(), JoinError> {
+    fn add(&mut self, scan: &UnitScan, reader: &mut FieldReader, rows: &Rows) -> Result<(), JoinError> {
         let (streams, entries) = match scan.method {
             Method::Join => (Vec::new(), Vec::new()),
             Method::List => {
@@ -133,7 +99,7 @@ impl Worker<'_> {
             }
             Method::ListExactly => (Vec::new(), Repeated::hashes(scan.seed, rows)),
         };
-        let (Self { reader, recorder, measure, lines }, mut result) = (self, Ok(()));
+        let (Self { recorder, measure, lines }, mut result) = (self, Ok(()));
         reader.read(rows, |entry| {
             let time = rows.timestamps[entry.row].as_nanos();
             let hash = entries.get(entry.row).or(streams.get(entry.stream)).copied().unwrap_or(0);

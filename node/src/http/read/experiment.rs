@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
-use logmesh_analysis::words::{all_streams, is_meant_as_logql};
+use logmesh_analysis::words::all_streams;
 use logmesh_experiment::{Design, Measure, Note, OUTCOMES_MAX, Outcome, Tolerance};
-use logmesh_logql::{self as logql, Expr, FieldScan, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
-use logmesh_protocol::time::TimeRange;
-use logmesh_query::{Experiment, WordSearch};
+use logmesh_logql::{Expr, FieldScan, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
+use logmesh_query::Experiment;
 use logmesh_runtime::clock::rfc3339;
 use serde_json::json;
 
@@ -49,13 +48,15 @@ async fn read(app: &App, request: &ReadRequest) -> Result<(Experiment, Option<No
     let (mut outcomes, split) = (outcomes(params, units[0])?, parsed("split", params.first("split"))?);
     let exposure = match (key, params.first("exposure")) {
         (Some(key), None) => evaluations(all_streams(), key),
-        (Some(key), Some(text)) => evaluations(log_query(app, request, range, ("exposure", text)).await?, key),
-        (None, _) => log_query(app, request, range, ("exposure", params.required("exposure")?)).await?,
+        (Some(key), Some(text)) => {
+            evaluations(app.queries.log_query(&request.scope, range, ("exposure", text)).await?, key)
+        }
+        (None, _) => app.queries.log_query(&request.scope, range, ("exposure", params.required("exposure")?)).await?,
     };
     let keys = [units.clone(), variants.clone(), Vec::from_iter(by)];
     let mut sources = vec![FieldScan::new(&exposure, keys, None, range).map_err(bad_request)?];
     for outcome in &mut outcomes {
-        let log = log_query(app, request, range, ("outcome", &outcome.query)).await?;
+        let log = app.queries.log_query(&request.scope, range, ("outcome", &outcome.query)).await?;
         let unit = if outcome.unit == units[0] { units.clone() } else { vec![outcome.unit.as_str()] };
         let scan = FieldScan::new(&log, [unit, Vec::new(), Vec::new()], outcome.value.as_deref(), range);
         sources.push(scan.map_err(bad_request)?);
@@ -109,23 +110,6 @@ fn outcomes(params: &Params, unit: &str) -> Result<Vec<Outcome>, Refused> {
         })
     };
     params.all("outcome").enumerate().map(outcome).collect()
-}
-
-/// Reads a parameter that has words or LogQL.
-async fn log_query(
-    app: &App,
-    request: &ReadRequest,
-    range: TimeRange,
-    (name, text): (&str, &str),
-) -> Result<LogExpr, Refused> {
-    let text = match is_meant_as_logql(text) {
-        true => text.to_owned(),
-        false => WordSearch::new(&app.queries, &request.scope, all_streams(), range).translate(text).await?.query,
-    };
-    match logql::parse_request(&text).map_err(|error| bad_request(format!("parameter {name}: {error}")))? {
-        Expr::Log(log) => Ok(log),
-        Expr::Metric(_) => Err(bad_request(format!("parameter {name}: must be a log query, not a metric query"))),
-    }
 }
 
 /// Narrows a query to OpenTelemetry's evaluations of a feature flag. Some bridges do not pass on the name of an event.
