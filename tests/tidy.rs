@@ -305,7 +305,7 @@ const CRATES: Uses = &[
     ("node/export", &["base"]),
     ("node/gossip", &["base"]),
     ("node/net", &["base"]),
-    ("node/api", &["analysis", "base", "collect", "logql"]),
+    ("node/api", &["analysis", "base", "collect", "experiment", "logql"]),
     (
         "node/runtime",
         &["bucket", "collect", "gossip", "ingest", "kubernetes", "logql", "protocol", "store", "template"],
@@ -328,7 +328,7 @@ const CRATES: Uses = &[
             "template",
         ],
     ),
-    ("node/alerts", &["analysis", "api", "logql", "protocol", "query", "runtime", "store", "template"]),
+    ("node/alerts", &["analysis", "api", "experiment", "logql", "protocol", "query", "runtime", "store", "template"]),
     ("node/mcp", &["analysis", "api", "base", "logql"]),
 ];
 

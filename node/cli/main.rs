@@ -50,6 +50,7 @@ mod period;
 mod pieces;
 mod place;
 mod push;
+mod quality;
 mod query;
 mod restore;
 mod retention;
@@ -64,6 +65,7 @@ mod tail;
 mod token;
 mod top;
 mod undo;
+mod verdict;
 mod words;
 
 /// The allocator of the C library keeps freed buffers for each thread that has sealed or scanned, which nearly doubles the
@@ -115,6 +117,11 @@ enum Command {
     /// Counts units such as users, not lines, and only their outcomes from the first exposure on. The verdict stays valid
     /// however often you look.
     Experiment(experiment::Experiment),
+    /// Measure a model against the labels that arrive later, by version, group and time
+    ///
+    /// Joins predictions with their outcomes by id. Shows the metrics of classes, numbers or rankings with their intervals,
+    /// the share of predictions without a label, and the gaps between groups.
+    Quality(quality::Quality),
     /// Write the entries of a query to Parquet, JSON lines or CSV files
     ///
     /// Writes a file for each tenant and hour, to a directory or a bucket. Run it again to continue after an interruption, to
@@ -236,6 +243,7 @@ impl Cli {
             Command::Compare(compare) => compare.run(),
             Command::Baseline(baseline) => baseline.run(),
             Command::Experiment(experiment) => experiment.run(),
+            Command::Quality(quality) => quality.run(),
             Command::Export(export) => export.run(),
             Command::Mcp(mcp) => mcp.run(),
             Command::Alerts(alerts) => alerts.run(),

@@ -1,5 +1,5 @@
 //! The conditions that LogQL cannot express: a source has gone silent, a pattern is new, a comparison finds a difference, or a
-//! model is too old.
+//! model is too old or too bad.
 //!
 //! The rule's expression counts lines, and so names the lines, the labels of the alerts and the window. Annotations select
 //! the condition and set its options, because Grafana refuses rules with unknown fields.
@@ -9,6 +9,7 @@ mod counts;
 mod difference;
 mod new_pattern;
 mod options;
+mod quality;
 mod sightings;
 mod silent;
 mod variants;
@@ -29,6 +30,7 @@ use counts::{Counted, Reader};
 use difference::Difference;
 use new_pattern::NewPattern;
 use options::Options;
+use quality::Quality;
 use silent::Silent;
 
 /// A condition. It remembers the past that it has read, so it must always be used with the same scope. Clones share this
@@ -45,6 +47,7 @@ enum Kind {
     NewPattern(NewPattern),
     Difference(Difference),
     Age(Age),
+    Quality(Quality),
 }
 
 /// Saves queries. An evaluation that is cancelled, or runs on another node, reads it again.
@@ -68,7 +71,12 @@ impl Condition {
             "new_pattern" => Kind::NewPattern(NewPattern::new(counted, &mut options)?),
             "difference" => Kind::Difference(Difference::new(counted, &mut options)?),
             "age" => Kind::Age(Age::new(counted, &mut options)?),
-            _ => return Err(format!("there is no condition {name:?}; use silent, new_pattern, difference or age")),
+            "quality" => Kind::Quality(Quality::new(counted, &mut options)?),
+            _ => {
+                return Err(format!(
+                    "there is no condition {name:?}; use silent, new_pattern, difference, age or quality"
+                ));
+            }
         };
         options.finish(name)?;
         Ok(Some(Self { kind, memory: Arc::default() }))
@@ -99,6 +107,7 @@ impl Condition {
             Kind::NewPattern(new) => new.observe(reader, &mut memory.new_pattern, times).await,
             Kind::Difference(difference) => difference.observe(reader, times).await,
             Kind::Age(age) => age.observe(reader, times).await,
+            Kind::Quality(quality) => quality.observe(reader, times).await,
         };
         *self.memory.lock() = memory;
         observations
@@ -111,6 +120,7 @@ impl Condition {
             Kind::NewPattern(new) => new.lines(labels),
             Kind::Difference(difference) => difference.lines(labels),
             Kind::Age(age) => age.lines(labels),
+            Kind::Quality(quality) => quality.lines(),
         };
         (log, TimeRange { start: at.saturating_sub(length), end: at.saturating_add(Duration::from_nanos(1)) })
     }
@@ -122,7 +132,7 @@ impl Condition {
 
     /// Returns whether each time needs queries of its own.
     pub(crate) fn is_costly(&self) -> bool {
-        matches!(self.kind, Kind::Difference(_))
+        matches!(self.kind, Kind::Difference(_) | Kind::Quality(_))
     }
 }
 

@@ -86,7 +86,7 @@ pub struct Panel {
     /// Plain text about the panel.
     #[serde(skip_serializing_if = "is_default")]
     pub description: String,
-    /// How the answer is shown: `chart`, `top`, `table`, `number`, `lines`, `patterns`, or `heading` for a title alone.
+    /// How the answer is shown: `chart`, `top`, `table`, `number`, `lines`, `patterns`, `quality`, or `heading` for a title alone.
     pub kind: Kind,
     /// LogQL with variables. Empty for all streams.
     #[serde(skip_serializing_if = "is_default")]
@@ -130,6 +130,9 @@ pub struct Panel {
     /// How the points of a series become one number, such as `sum`. If empty, the query is evaluated only once.
     #[serde(skip_serializing_if = "is_default")]
     pub reduce: String,
+    /// For the kind `quality`, the parameters of its route. The query and the words select the predictions.
+    #[serde(skip_serializing_if = "is_default")]
+    pub quality: BTreeMap<String, Value>,
     /// The first column, from 0. Answers always have the place and the size.
     #[serde(skip_serializing_if = "is_default")]
     pub x: Option<u32>,
@@ -176,6 +179,8 @@ open_enum! {
         Lines = "lines",
         /// The patterns of the lines.
         Patterns = "patterns",
+        /// The metrics of a model.
+        Quality = "quality",
         /// Only a title.
         Heading = "heading",
     }

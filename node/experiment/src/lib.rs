@@ -4,6 +4,8 @@
 //! has all lines joins them at once in tables of [`Units`]. Otherwise, nodes send [`EventList`]s, which the coordinator joins.
 //! A [`Report`] judges the resulting [`Counts`].
 //!
+//! [`quality`] joins the predictions of a model with their labels in the same way.
+//!
 //! This crate must never do I/O, read a clock or know LogQL.
 
 mod coverage;
@@ -11,6 +13,7 @@ mod design;
 mod events;
 mod names;
 mod partition;
+pub mod quality;
 mod report;
 mod shards;
 mod statistics;
@@ -28,18 +31,36 @@ pub use shards::{Recorder, Shard, Shards};
 pub use statistics::Sample;
 pub use units::{Unit, Units, VALUE_MAX};
 
-/// Why the lines of an experiment cannot be joined.
+/// Why the lines cannot be joined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinError {
     /// There are more than [`VARIANTS_MAX`] variants.
     #[error("the exposures have more than {VARIANTS_MAX} variants; check --variant, or narrow --exposure")]
     Variants,
     /// There are more than [`GROUPS_MAX`] groups.
-    #[error("the exposures have more than {GROUPS_MAX} groups; choose a field with fewer values for --by")]
+    #[error("the lines have more than {GROUPS_MAX} groups; choose a field with fewer values for --by")]
     Groups,
+    /// Predictions have more than [`VARIANTS_MAX`] versions.
+    #[error("the predictions have more than {VARIANTS_MAX} versions; check --version, or narrow --prediction")]
+    Versions,
+    /// Predictions and labels have too many classes.
+    #[error(
+        "the lines have more than {} classes; for probabilities use --score, and for numbers --task number",
+        quality::CLASSES_MAX
+    )]
+    Classes,
+    /// The range has too many steps.
+    #[error("the time range has more than {} steps; choose a longer --step", quality::STEPS_MAX)]
+    Steps,
+    /// The versions have too many groups and steps.
+    #[error(
+        "the versions have more than {} groups and steps in all; choose a longer --step, or fewer groups",
+        quality::ROWS_MAX
+    )]
+    Rows,
     /// A single shard exceeds the memory.
     #[error(
-        "the experiment needs more memory than is free (query.memory_max); retry, raise it, or filter out units with \
+        "the join needs more memory than is free (query.memory_max); retry, raise it, or filter out units with \
          millions of lines"
     )]
     Memory,

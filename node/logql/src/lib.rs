@@ -77,6 +77,6 @@ pub use runner::{
 };
 pub use selector::StreamMatcher;
 pub use series_labels::SeriesLabels;
-pub use spelling::{id_spelling, is_absent, usual_spelling};
+pub use spelling::{class_spelling, id_spelling, is_absent, usual_spelling};
 pub use summary::Summary;
 pub use time::{parse_duration, parse_timestamp};

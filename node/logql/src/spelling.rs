@@ -31,6 +31,18 @@ pub fn id_spelling(text: &[u8]) -> Option<Cow<'_, [u8]>> {
     Some(if is_upper_uuid(text) { Cow::Owned(text.to_ascii_lowercase()) } else { usual_spelling(text) })
 }
 
+/// Returns the spelling by which classes are compared, which is empty if the text stands for no value. It is the
+/// [usual one](usual_spelling), without white space around it, and a boolean is 1 or 0.
+#[inline]
+pub fn class_spelling(text: &[u8]) -> Cow<'_, [u8]> {
+    match text.trim_ascii() {
+        short @ ([] | [_]) => Cow::Borrowed(short),
+        text if ABSENT.iter().any(|word| word.as_bytes() == text) => Cow::default(),
+        text => boolean(text)
+            .map_or_else(|| usual_spelling(text), |is_true| Cow::Borrowed(if is_true { b"1" } else { b"0" })),
+    }
+}
+
 /// Reads a boolean as JSON, Python or R writes it.
 #[inline]
 pub(crate) fn boolean(text: &[u8]) -> Option<bool> {

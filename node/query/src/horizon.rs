@@ -130,6 +130,7 @@ fn selectors(work: &Work, is_idle: bool) -> Option<Vec<StreamMatcher>> {
         Work::Patterns(query) => of_query(&query.query).map(|selector| vec![selector]),
         Work::Compare(comparison) => comparison.sets.iter().map(|set| of_query(&set.query)).collect(),
         Work::Experiment(scan) => Some(scan.sources.iter().flat_map(|source| source.selectors().to_vec()).collect()),
+        Work::Quality(scan) => Some(scan.sources.iter().flat_map(|source| source.selectors().to_vec()).collect()),
     };
     Some(selectors.unwrap_or_default())
 }

@@ -33,6 +33,7 @@ mod older;
 mod overview;
 mod pacing;
 mod passes;
+mod quality;
 mod repeated;
 mod run;
 mod service;

@@ -260,8 +260,10 @@ impl Local {
         let Job { store, scope, work, selection, cancelled, permit } = job;
         let mut work =
             if let Work::Pass(part, pass) = work { Work::Part(part.for_pass(pass, self.budget.clone())) } else { work };
-        if let Work::Experiment(scan) = &mut work {
-            scan.budget = self.budget.clone();
+        match &mut work {
+            Work::Experiment(scan) => scan.budget = self.budget.clone(),
+            Work::Quality(scan) => scan.budget = self.budget.clone(),
+            _ => {}
         }
         let cancel = CancelOnDrop::new(cancelled.clone());
         let counts = self.counts.clone();

@@ -25,6 +25,7 @@ fn has_additions(work: &Work) -> bool {
         Work::Part(part) | Work::Pass(part, _) => part.has_additions(),
         Work::Export(query) => query.part.has_additions(),
         Work::Experiment(scan) => scan.sources.iter().any(|source| source.part().has_additions()),
+        Work::Quality(scan) => scan.sources.iter().any(|source| source.part().has_additions()),
         Work::Patterns(query) => in_text(&query.query),
         Work::Compare(comparison) => comparison.sets.iter().any(|set| in_text(&set.query)),
         Work::Streams { .. } | Work::Volume(_) => false,

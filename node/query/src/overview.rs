@@ -85,6 +85,7 @@ impl QueryService {
             | Outcome::Surveyed(_)
             | Outcome::Export(_)
             | Outcome::Experiment(_)
+            | Outcome::Quality(_)
             | Outcome::Samples(_) => Vec::new(),
         };
         let merge = move |outcomes: Vec<Outcome>| Ok(merge_patterns(outcomes.into_iter().flat_map(parts_of).collect()));

@@ -104,8 +104,9 @@ impl Scope {
     /// Returns how the next scans may move.
     pub(super) fn moves(&self, work: &Work) -> Moves {
         let (moving, sources) = (self.pacing.moving, self.reading.sources.as_ref());
-        let merges_equal_entries = matches!(work, Work::Streams { .. } | Work::Export(_) | Work::Experiment(_))
-            || matches!(work, Work::Part(part) if !part.is_metric());
+        let merges_equal_entries =
+            matches!(work, Work::Streams { .. } | Work::Export(_) | Work::Experiment(_) | Work::Quality(_))
+                || matches!(work, Work::Part(part) if !part.is_metric());
         Moves {
             allows_new: moving != Moving::Forbidden || sources.is_none_or(|sources| sources.lock().is_empty()),
             divides_windows: merges_equal_entries || sources.is_some() || moving == Moving::Compares,

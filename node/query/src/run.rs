@@ -4,6 +4,7 @@ mod experiment;
 mod export;
 mod fields;
 mod footprints;
+mod quality;
 mod slots;
 mod spans;
 
@@ -193,6 +194,7 @@ impl Run<'_> {
             Work::Suspects(query) => self.suspects(&query),
             Work::Export(query) => self.export(&query),
             Work::Experiment(scan) => self.experiment(&scan),
+            Work::Quality(scan) => self.quality(&scan),
         }
     }
 

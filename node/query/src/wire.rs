@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use super::experiment::{Piece, UnitScan};
 use super::explain::Report;
 use super::export::{ExportQuery, Exported};
+use super::quality::{CasePiece, CaseScan};
 use super::repeated::{NewsQuery, Slot, SlotQuery, Span, Surveyed, SuspectQuery};
 use super::tail::Follow;
 use super::volume::{VolumeQuery, VolumeSeries};
@@ -141,6 +142,8 @@ pub(crate) enum Work {
     News(Box<NewsQuery>),
     /// Returns footprints or entries where other scans have footprints, too. Release 393e3fe cannot decode this.
     Suspects(Box<SuspectQuery>),
+    /// Reads the predictions and outcomes of a model. Release 393e3fe cannot decode this.
+    Quality(Box<CaseScan>),
 }
 
 /// A request for patterns.
@@ -199,6 +202,7 @@ impl Work {
             Self::Slots(query) => query.part.range(),
             Self::Export(query) => query.part.range(),
             Self::Experiment(scan) => scan.range,
+            Self::Quality(scan) => scan.range,
             Self::News(query) => query.range,
             Self::Suspects(query) => query.part.range(),
         }
@@ -305,6 +309,8 @@ pub(crate) enum Outcome {
     Experiment(Vec<Piece>),
     /// The footprints of [`Work::News`] or [`Work::Suspects`].
     Surveyed(Surveyed),
+    /// The result of [`Work::Quality`].
+    Quality(Vec<CasePiece>),
 }
 
 impl Outcome {
@@ -322,6 +328,7 @@ impl Outcome {
             Self::Spans(list) => size_of_val(&list[..]),
             Self::Export(exported) => exported.size_bytes(),
             Self::Experiment(list) => list.iter().map(Piece::size_bytes).sum(),
+            Self::Quality(list) => list.iter().map(CasePiece::size_bytes).sum(),
             Self::Surveyed(surveyed) => surveyed.size_bytes(),
         }
     }

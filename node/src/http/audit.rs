@@ -167,7 +167,8 @@ fn shortened(text: &str, bytes_max: usize) -> String {
 }
 
 /// The parameters that select records.
-const QUERIES: [&str; 8] = ["query", "words", "baseline_query", "exposure", "outcome", "match[]", "match", "template"];
+const QUERIES: [&str; 9] =
+    ["query", "words", "baseline_query", "exposure", "prediction", "outcome", "match[]", "match", "template"];
 const FIRST: [&str; 2] = ["start", "end"];
 /// Maximum length of the quoted [`QUERIES`] of a request. The record must fit the default of `limits.line_bytes_max`.
 const QUERIES_BYTES_MAX: usize = 240 << 10;

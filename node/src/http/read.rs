@@ -14,6 +14,7 @@ mod labels;
 mod line;
 mod patterns;
 mod preview;
+mod quality;
 mod queries;
 mod ranges;
 mod request;
@@ -36,6 +37,7 @@ pub(super) use labels::{detected_labels, label_values, labels, legacy_label_valu
 pub(super) use line::{addresses, line};
 pub(super) use patterns::patterns;
 pub(super) use preview::preview;
+pub(super) use quality::quality;
 pub(super) use queries::{query, query_range};
 pub(super) use request::{COMPLETE, HOUR};
 pub(super) use search::search;

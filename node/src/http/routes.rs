@@ -153,6 +153,7 @@ fn reads() -> Routes {
         ("/loki/api/v1/patterns", get_or_form(read::patterns)),
         ("/loki/api/v1/format_query", get_or_form(read::format_query)),
         ("/logmesh/v1/experiment", get_or_form(read::experiment)),
+        ("/logmesh/v1/quality", get_or_form(read::quality)),
         ("/logmesh/v1/compare", get_or_form(read::compare)),
         ("/logmesh/v1/alerts/test", post(read::preview)),
         ("/logmesh/v1/check", get_or_form(read::check)),

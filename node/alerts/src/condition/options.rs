@@ -9,7 +9,7 @@ use crate::alert::Pairs;
 /// The annotations of a rule. Notes which ones a condition has asked for, so that a misspelt one is an error.
 pub(super) struct Options<'a> {
     annotations: &'a Pairs,
-    asked: Vec<&'static str>,
+    asked: Vec<String>,
 }
 
 impl<'a> Options<'a> {
@@ -18,15 +18,15 @@ impl<'a> Options<'a> {
         if let Some(name) = annotations.get(CONDITION) {
             return Ok(Some((name, Self { annotations, asked: Vec::new() })));
         }
-        match ALL.iter().find(|option| annotations.contains_key(**option)) {
+        match ALL.iter().chain(&[OUTCOME]).find(|option| annotations.contains_key(**option)) {
             Some(option) => Err(format!("{option} needs the annotation {CONDITION}")),
             None => Ok(None),
         }
     }
 
     /// Returns the value of an option.
-    pub(super) fn text(&mut self, option: &'static str) -> Option<&'a str> {
-        self.asked.push(option);
+    pub(super) fn text(&mut self, option: &str) -> Option<&'a str> {
+        self.asked.push(option.to_owned());
         self.annotations.get(option).map(String::as_str)
     }
 
@@ -42,7 +42,9 @@ impl<'a> Options<'a> {
 
     /// Fails if there is an option that the condition has not asked for.
     pub(super) fn finish(self, condition: &str) -> Result<(), String> {
-        let is_known = |name: &str| !name.starts_with("logmesh_") || name == CONDITION || self.asked.contains(&name);
+        let is_known = |name: &str| {
+            !name.starts_with("logmesh_") || name == CONDITION || self.asked.iter().any(|asked| asked == name)
+        };
         match self.annotations.keys().find(|name| !is_known(name)) {
             Some(name) => {
                 Err(format!("the condition {condition} has no option {name}; it has {}", self.asked.join(", ")))
@@ -60,6 +62,7 @@ pub(super) const IGNORE: &str = "logmesh_ignore";
 pub(super) const LEARN_FOR: &str = "logmesh_learn_for";
 pub(super) const MAX_AGE: &str = "logmesh_max_age";
 pub(super) const OFFSET: &str = "logmesh_offset";
+const OUTCOME: &str = "logmesh_outcome";
 pub(super) const SAVED: &str = "logmesh_saved";
 pub(super) const THRESHOLD: &str = "logmesh_threshold";
 pub(super) const TRAINED: &str = "logmesh_trained";

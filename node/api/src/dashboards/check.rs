@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use logmesh_experiment::quality::{Metric, PARAMETERS, Question};
 use logmesh_logql::{Expr, RegexAllowance, parse_duration};
 use serde_json::Value;
 
@@ -88,14 +89,42 @@ impl Panel {
         }
         if self.kind == Kind::default() {
             self.kind = match self.by.is_empty() {
+                _ if !self.quality.is_empty() => Kind::Quality,
                 true if is_metric || !self.measure.is_empty() => Kind::Chart,
                 true => Kind::Lines,
                 false => Kind::Top,
             };
         }
-        self.check_words()?;
-        self.check_combination(is_metric)?;
+        if self.kind == Kind::Quality {
+            self.check_quality(is_metric)?;
+        } else {
+            self.check_words()?;
+            self.check_combination(is_metric)?;
+        }
         layout::check(self)
+    }
+
+    fn check_quality(&self, is_metric: bool) -> Result<(), String> {
+        let mut given = BTreeMap::new();
+        for (name, value) in &self.quality {
+            if PARAMETERS.iter().all(|(known, ..)| known != name)
+                || value.is_array()
+                || value.is_object()
+                || value.is_null()
+            {
+                return Err(format!("quality: {name:?} is no parameter, or has no single value"));
+            }
+            given.insert(name.as_str(), value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+        }
+        let question = Question::parse(|name| given.get(name).map(String::as_str), |text| parse_duration(text).ok());
+        let task = question.map_err(|(name, why)| format!("quality: {name} {why}"))?.task;
+        if !self.measure.is_empty() {
+            Metric::named(&self.measure, task).map_err(|why| format!("measure: {why}"))?;
+        }
+        first_of([
+            (is_metric || !self.more.is_empty(), "the predictions need one log query"),
+            (!self.by.is_empty(), "write by within quality"),
+        ])
     }
 
     fn check_words(&self) -> Result<(), String> {
@@ -133,6 +162,7 @@ impl Panel {
                 !is_metric && self.kind != Kind::Lines && !self.more.is_empty(),
                 "more needs metric queries, or kind: lines",
             ),
+            (!self.quality.is_empty(), "quality needs kind: quality"),
             (self.kind == Kind::Heading && (is_search || !self.query.is_empty()), "a heading has only a title"),
         ])
     }

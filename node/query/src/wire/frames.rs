@@ -9,6 +9,7 @@ use thiserror::Error;
 use super::{Answer, ArchiveNote, Outcome, Scanned, labels_bytes, text_bytes};
 use crate::experiment::Piece;
 use crate::explain::encode_report;
+use crate::quality::CasePiece;
 use crate::repeated::Slot;
 use crate::volume::VolumeSeries;
 
@@ -76,6 +77,7 @@ fn split(answer: Answer) -> Vec<Answer> {
         whole @ (Outcome::Samples(_) | Outcome::Export(_) | Outcome::Surveyed(_)) => vec![whole],
         Outcome::Slots(list) => cut(list, Slot::size_bytes).into_iter().map(Outcome::Slots).collect(),
         Outcome::Experiment(list) => cut(list, Piece::size_bytes).into_iter().map(Outcome::Experiment).collect(),
+        Outcome::Quality(list) => cut(list, CasePiece::size_bytes).into_iter().map(Outcome::Quality).collect(),
         Outcome::Spans(list) => cut(list, size_of_val).into_iter().map(Outcome::Spans).collect(),
         Outcome::LevelPatterns(list) => {
             cut(list, LevelPart::size_bytes).into_iter().map(Outcome::LevelPatterns).collect()

@@ -11,6 +11,7 @@ use logmesh_api::slices::SEARCH_PATH;
 use logmesh_api::status::{self, Member, Segment, Status};
 use logmesh_api::tokens::{Identity, WHOAMI_PATH};
 use logmesh_api::words::{Translation, WHY_PATH, WORDS_PATH, Why};
+use logmesh_experiment::quality;
 use serde_json::{Map, Value};
 
 use super::operation::{
@@ -23,7 +24,7 @@ use super::shapes::{
 
 /// Returns all these operations.
 pub(super) fn all() -> Vec<Operation> {
-    [searches(), counts(), editing(), comparisons(), exports(), descriptions()].concat()
+    [searches(), counts(), editing(), comparisons(), vec![quality()], exports(), descriptions()].concat()
 }
 
 fn searches() -> Vec<Operation> {
@@ -152,6 +153,18 @@ fn comparisons() -> Vec<Operation> {
         ])
         .gives(json::<Wrapped<logmesh_experiment::Report>>()),
     ]
+}
+
+fn quality() -> Operation {
+    let parameters = quality::PARAMETERS.map(|(name, _, description)| match name {
+        "id" => text(name, description).required("order"),
+        "outcome" => text(name, description).required("event:settled"),
+        _ => text(name, description),
+    });
+    over_range("/logmesh/v1/quality", "measure_quality", "Joins the predictions of a model with their labels.")
+        .with(&[text("prediction", "The lines with the predictions, in words or LogQL.").required("event:scored")])
+        .with(&parameters)
+        .gives(json::<Wrapped<quality::Report>>())
 }
 
 fn exports() -> Vec<Operation> {
