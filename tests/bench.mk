@@ -53,6 +53,9 @@ bench-entry: setup-tests ## disk and searches in a mesh of six nodes, one of whi
 bench-experiment: setup-tests ## an experiment, against DuckDB on the exported files (UNITS=5000000, of ten lines each)
 	LOGMESH_BENCH_UNITS=$(or $(UNITS),5000000) $(MEASURE) experiments::bench:: -- --ignored --nocapture
 
+bench-quality: setup-tests ## the quality of a model, against DuckDB on the exported files (PREDICTIONS=10000000)
+	LOGMESH_BENCH_PREDICTIONS=$(or $(PREDICTIONS),10000000) $(MEASURE) experiments::bench_quality:: -- --ignored --nocapture
+
 KINDS ?= json
 bench-export: setup ## an export of one hour, for each of the KINDS of `logmesh generate`
 	LOGMESH_BENCH_GB=$(GB) LOGMESH_BENCH_KINDS='$(KINDS)' $(MEASURE) export::bench:: -- --ignored --nocapture

@@ -52,6 +52,7 @@ mod openapi;
 mod outsiders;
 mod page;
 mod partition;
+mod quality;
 mod quiet;
 mod reads;
 mod references;

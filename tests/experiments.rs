@@ -4,6 +4,8 @@
 
 #[path = "experiments/bench.rs"]
 mod bench;
+#[path = "experiments/bench_quality.rs"]
+mod bench_quality;
 
 use std::collections::BTreeMap;
 
@@ -327,12 +329,12 @@ fn run(mesh: &Mesh, code: i32, flags: &str) -> String {
     out + &errors
 }
 
-fn push(client: &Client, values: &[Value]) {
+pub(crate) fn push(client: &Client, values: &[Value]) {
     let body = json!({"streams": [{"stream": {"app": "shop"}, "values": values}]}).to_string();
     assert_eq!(client.post("/loki/api/v1/push", &[JSON], body.as_bytes()).unwrap().status, 204);
 }
 
-fn wait_sealed(client: &Client) {
+pub(crate) fn wait_sealed(client: &Client) {
     eventually(LONG_TIMEOUT, "all batches are sealed", || {
         let segments = &client.json("/logmesh/v1/status")["segments"];
         (segments["batches"] == segments["sealed_batches"]).then_some(())
@@ -348,4 +350,4 @@ fn start() -> u64 {
 const SHOP: &str = "exposure={app=`shop`} | json | event=`seen` | __error__=``&unit=user.id&variant=model&by=country\
                     &outcome={app=`shop`} |= `bought`&value=&outcome={app=`shop`} | logfmt | event=`bought`&value=price";
 const JSON: (&str, &str) = ("Content-Type", "application/json");
-const SEALS_SOON: (&str, &str) = ("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s");
+pub(crate) const SEALS_SOON: (&str, &str) = ("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s");

@@ -94,6 +94,12 @@ fn an_alert_on_a_quiet_service_fires_and_a_field_is_saved() {
 }
 
 #[test]
+fn a_panel_shows_the_quality_of_a_model() {
+    let _turn = Weight::Alone.turn();
+    run_script("quality", &mut Mesh::start(1, &[]));
+}
+
+#[test]
 fn an_experiment_is_judged_and_drift_is_shown() {
     let _turn = Weight::Alone.turn();
     run_script("models", &mut Mesh::start(2, &[]));

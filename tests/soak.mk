@@ -28,6 +28,11 @@ soak-experiment: setup-tests ## check the tables for experiments against SciPy a
 	$(STATISTICS)/bin/python -B node/experiment/tests/reference.py node/experiment/tests/reference.jsonl
 	cargo test -p logmesh-experiment --lib -- --nocapture
 
+soak-quality: setup-tests ## check the reference for the quality of models against scikit-learn and Fairlearn
+	python3 -m venv $(STATISTICS)
+	$(STATISTICS)/bin/pip install --quiet --no-compile numpy==2.4.6 scikit-learn==1.9.1 fairlearn==0.15.0
+	$(STATISTICS)/bin/python -B tests/quality/reference.py | diff - tests/quality/reference.jsonl
+
 soak-export: setup-tests ## read an export with Spark and ClickHouse from PyPI (needs Java 17 or later)
 	@command -v java >/dev/null || bash deploy/setup.sh format-tests
 	$(E2E_DEBUG) export::engines:: -- --ignored

@@ -51,8 +51,10 @@ impl Quality {
 impl Args for Question {
     fn augment_args(command: Command) -> Command {
         command.args(PARAMETERS.map(|(name, value, help)| {
-            let flag =
-                Arg::new(name).long(name.replace('_', "-")).help(help).required(["id", "outcome"].contains(&name));
+            let flag = Arg::new(name)
+                .long(&*name.replace('_', "-").leak())
+                .help(help)
+                .required(["id", "outcome"].contains(&name));
             let flag = flag.value_parser(NonEmptyStringValueParser::new());
             match value {
                 "true|false" => flag.num_args(0).default_missing_value("true"),

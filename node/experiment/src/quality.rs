@@ -25,3 +25,6 @@ pub(crate) use scan::{CLASSES_MAX, STEPS_MAX};
 pub use scan::{CaseNames, Plan, Prediction, Read, Recorder, Scan, Value};
 pub(crate) use tally::ROWS_MAX;
 pub use tally::Tally;
+
+#[cfg(test)]
+mod tests;

@@ -17,7 +17,8 @@ impl Area {
         let (w, h) = match panel.kind {
             Kind::Chart | Kind::Top | Kind::Table | Kind::Patterns | Kind::Other(_) => (COLUMNS / 2, 8),
             Kind::Number => (COLUMNS / 4, 4),
-            Kind::Lines | Kind::Quality => (COLUMNS, 10),
+            Kind::Lines => (COLUMNS, 10),
+            Kind::Quality => (COLUMNS, 14),
             Kind::Heading => (COLUMNS, 1),
         };
         let x = panel.x.unwrap_or(0);

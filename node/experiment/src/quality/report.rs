@@ -25,6 +25,8 @@ pub struct Report {
     pub start: i64,
     /// Its end.
     pub end: i64,
+    /// The length of a step in seconds, if there are steps.
+    pub step: Option<u64>,
     /// The versions, sorted by name. Without a field for the version, there is one with an empty name.
     pub versions: Vec<Version>,
     /// The result of each requirement for each version.
@@ -119,7 +121,17 @@ impl Report {
             notes(&Evidence { question, possible, versions: &versions, conflicts: &tally.conflicts, classes, read });
         versions.sort_by(|one, other| one.all.name.cmp(&other.all.name));
         let (checks, verdict, summary) = judge(question, &versions, &notes, is_complete);
-        Self { task: plan.task, start: 0, end: 0, versions, checks, verdict, summary, notes }
+        Self {
+            task: plan.task,
+            start: 0,
+            end: 0,
+            step: question.step.map(|step| step.as_secs()),
+            versions,
+            checks,
+            verdict,
+            summary,
+            notes,
+        }
     }
 }
 

@@ -103,6 +103,7 @@ function Summary({ rule, isOpen, toggle }: { rule: Rule; isOpen: boolean; toggle
 /** Names the conditions about models, whose queries only select lines. */
 function purposeOf({ annotations = {} }: Rule): string {
   const { logmesh_condition: condition, logmesh_saved: saved, logmesh_max_age: age } = annotations;
+  if (condition === "quality") return "quality: ";
   if (condition === "age") return `older than ${age}: `;
   return condition === "difference" && saved ? `differs from ${saved}: ` : "";
 }

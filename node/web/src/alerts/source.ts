@@ -22,6 +22,7 @@ export function placeOfAlert(rule: Rule, labels: Labels, since: number, until = 
     "alertname",
     ...Object.keys(rule.labels ?? {}),
     { new_pattern: "pattern", difference: "field" }[condition ?? ""],
+    ...(condition === "quality" ? ["version", "group", "metric", "requirement"] : []),
   ];
   const lines = linesOf(
     rule.query,

@@ -17,6 +17,7 @@ import { isTooLarge } from "../typed";
 import { isTerm, takesWords, translateLasting, withTerm } from "../words";
 import type { Content } from "./api";
 import type { Frame } from "./frame";
+import { askQuality, type Quality } from "./quality";
 import { queryWith } from "./variables";
 
 /** The values of a chart, a top list, a table or a number. */
@@ -41,6 +42,7 @@ export interface Answer {
   /** The newest first, each with the query that has found it. */
   lines?: { line: Line; query: string }[];
   patterns?: Ranked[];
+  quality?: Quality;
 }
 
 export interface Asking {
@@ -68,12 +70,13 @@ export function searchOf(content: Content, { span, range, step, choices }: Frame
   const { kind, words = "", columns = [] } = content;
   const whole = "since" in span ? span.since : range[1] - range[0];
   const query = queryWith(content.query, choices, { interval: kind === "chart" ? step : whole, range: whole });
-  const tab = isMetric(content) || kind === "lines" ? "lines" : kind === "patterns" ? kind : "chart";
+  const tab = isMetric(content) || kind === "lines" || kind === "quality" ? "lines" : kind === "patterns" ? kind : "chart";
   return { ...searchFor(query, range), span, words, columns, tab, question: questionOf(content) };
 }
 
 /** Reads the question like one in an address, so that only names of fields become part of a query. */
 function questionOf(content: Content): Question {
+  if (content.kind === "quality") return COUNT;
   const params = new URLSearchParams();
   const show = content.kind === "chart" ? "time" : content.kind === "table" ? "table" : "top";
   const given = Object.fromEntries(Object.entries(content).filter(([, value]) => value !== undefined));
@@ -87,6 +90,8 @@ export async function askSearch(asking: Asking): Promise<Answer> {
   const search = searchOf(content, frame);
   const translated = await translate(search, asking);
   const answer = { range: frame.range, query: translated.query, note: "" };
+  if (content.kind === "quality")
+    return { ...answer, quality: await askQuality(translated.query, asking), note: "with all outcomes so far" };
   if (content.kind === "patterns") {
     const reply = await askPatterns(translated.query, frame.range, signal);
     note(reply);

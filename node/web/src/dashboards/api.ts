@@ -4,6 +4,7 @@ import { ask, bounds, getJson, request } from "../node";
 import type { Question } from "../question";
 import type { Range } from "../time";
 import type { Box } from "./layout";
+import type { Settings } from "./quality";
 
 export const KINDS = {
   chart: "Chart",
@@ -12,6 +13,7 @@ export const KINDS = {
   number: "Number",
   lines: "Lines",
   patterns: "Patterns",
+  quality: "Quality",
   heading: "Heading",
 } as const;
 export type Kind = keyof typeof KINDS;
@@ -30,6 +32,7 @@ export interface Content extends Partial<Omit<Question, "show">> {
   format?: string;
   suffix?: string;
   reduce?: string;
+  quality?: Settings;
 }
 
 export type Panel = Content & Box;

@@ -19,6 +19,7 @@ import { say } from "../toast";
 import { write } from "../units";
 import { type Answer, searchFor, type Values } from "./answers";
 import type { Content } from "./api";
+import { Scores } from "./scores";
 
 interface DrawingProps {
   content: Content;
@@ -28,7 +29,8 @@ interface DrawingProps {
 }
 
 export function Drawing(props: DrawingProps): VNode {
-  const { values, lines, patterns, query, range } = props.answer;
+  const { values, lines, patterns, quality, query, range } = props.answer;
+  if (quality) return <Scores {...props} quality={quality} range={range} measure={props.content.measure} />;
   if (values?.rows.length) return <Figures {...props} values={values} />;
   if (lines?.length) return <Excerpt {...props} lines={lines} />;
   if (!patterns?.length) return <p class="nothing">{values ? "No values" : "No lines"} in this range</p>;

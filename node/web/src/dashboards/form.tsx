@@ -12,6 +12,7 @@ import { type Content, type Kind, KINDS, NAME_MAX } from "./api";
 import { identityOf } from "./asking";
 import type { Frame } from "./frame";
 import { PanelView } from "./panel";
+import { fieldsOf, METRICS, type Settings, TASKS, usedOf } from "./quality";
 
 interface FormProps {
   /** Saves, or throws the reason why it cannot. Receives the value of the button that was pressed. */
@@ -78,6 +79,7 @@ export function finished(draft: Content): Content {
             query: query === ALL ? undefined : query,
             words,
             ...(hasValues(kind) ? questionIn(draft) : kind === "lines" && { columns, more }),
+            ...(kind === "quality" && qualityIn(draft)),
           };
   const entries = Object.entries({ description, ...used }).filter(([, value]) => String(value ?? "") !== "");
   const content: Content = { ...Object.fromEntries(entries), kind };
@@ -99,6 +101,11 @@ function questionIn(draft: Content): Partial<Content> {
   return Object.fromEntries(Object.entries(question).filter(([name, value]) => value !== COUNT[name as "of"]));
 }
 
+const qualityIn = ({ quality = {}, measure }: Content): Partial<Content> => ({
+  quality: usedOf(quality),
+  measure: Object.hasOwn(METRICS, measure ?? "") ? measure : undefined,
+});
+
 function suggestedTitle(content: Content): string {
   const { kind, query = ALL, words, by, measure = "count", of } = content;
   if (kind === "heading") return KINDS.heading;
@@ -106,7 +113,7 @@ function suggestedTitle(content: Content): string {
   const rest = query.startsWith(selector(query)) ? query.slice(selector(query).length).trim() : "";
   const subject = [...streams.map(({ text }) => text.slice(1, -1)), rest, words].filter(Boolean).join(" ");
   const measured =
-    kind === "patterns" ? KINDS.patterns : of ? `${MEASURES[measure]?.[1] ?? measure} of ${of}` : "Lines";
+    kind === "patterns" || kind === "quality" ? KINDS[kind] : of ? `${MEASURES[measure]?.[1] ?? measure} of ${of}` : "Lines";
   const title = isMetric(content)
     ? query
     : `${measured}${by ? ` by ${by.join(", ")}` : ""}${subject && `: ${subject}`}`;
@@ -182,6 +189,7 @@ export function PanelFields({ draft, setDraft, frame, children }: PanelFieldsPro
             change={names => change({ by: names.replace(/[^\w, ]/g, "_").split(/[, ]/) })}
           />
         )}
+        {kind === "quality" && <QualityFields settings={draft.quality ?? {}} change={quality => change({ quality })} />}
         {children}
       </div>
       {kind !== "heading" && <Preview content={content} frame={frame} />}
@@ -215,6 +223,28 @@ function MeasureFields({ draft, change }: { draft: Content; change: (to: Partial
           change={name => change({ of: name.replace(/\W/g, "_") })}
         />
       )}
+    </>
+  );
+}
+
+function QualityFields({ settings, change }: { settings: Settings; change: (to: Settings) => void }): VNode {
+  const task = String(settings.task ?? "class");
+  return (
+    <>
+      <span>Predicts</span>
+      <div class="line">
+        <Select name="Predicts" value={task} options={TASKS} choose={task => change({ ...settings, task })} />
+      </div>
+      {fieldsOf(settings).map(([parameter, name, example]) => (
+        <Field
+          key={parameter}
+          name={name}
+          class="mono"
+          placeholder={example}
+          value={String(settings[parameter] ?? "")}
+          change={value => change({ ...settings, [parameter]: value })}
+        />
+      ))}
     </>
   );
 }

@@ -11,7 +11,7 @@ const SIDE_MIN = 3;
 
 /** Returns the size with which a kind of panel begins. */
 export function sizeOf(kind: string): Pick<Box, "w" | "h"> {
-  const [w, h] = { number: [6, 4], lines: [COLUMNS, 10], heading: [COLUMNS, 1] }[kind] ?? [12, 8];
+  const [w, h] = { number: [6, 4], lines: [COLUMNS, 10], quality: [COLUMNS, 14], heading: [COLUMNS, 1] }[kind] ?? [12, 8];
   return { w, h };
 }
 
