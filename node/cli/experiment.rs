@@ -3,18 +3,12 @@
 mod outcomes;
 mod show;
 
-use std::io::Write;
-
 use clap::Args;
-use logmesh_experiment::{Report, Verdict};
-use serde::Deserialize;
+use logmesh_experiment::Report;
 
 use self::outcomes::Outcomes;
-use super::client::Target;
-use super::node_names::warn_with_names;
-use super::output::{printable, stdout, warn};
 use super::period::Period;
-use super::query::{ANSWER_TIMEOUT, Waiting};
+use super::verdict::{Asking, Printed};
 use super::{Exit, Failure};
 
 /// Compares the variants of an experiment.
@@ -50,57 +44,21 @@ pub(super) struct Experiment {
     #[arg(long = "final")]
     is_final: bool,
     /// Exit with code 0 if all variants pass, 5 if one fails, and 6 if there is no verdict
-    #[arg(long)]
+    #[arg(long, conflicts_with = "strict")]
     check: bool,
-    /// Print nothing and exit with code 4 if the answer would be incomplete, for example because a node is down
-    #[arg(long, conflicts_with = "check")]
-    strict: bool,
-    /// Print the whole response of the node as JSON
-    #[arg(long)]
-    json: bool,
-    /// Use the logs of this tenant, or of several tenants separated by |
-    #[arg(long, env = "LOGMESH_TENANT")]
-    tenant: Option<String>,
     #[command(flatten)]
-    target: Target,
-}
-
-#[derive(Debug, Deserialize)]
-struct Reply {
-    data: Report,
-    #[serde(default)]
-    warnings: Vec<String>,
+    asking: Asking,
 }
 
 impl Experiment {
     /// Prints the variants and the verdict, and warns about lines and units that are left out.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let (parameters, client) = (self.parameters()?, self.target.client(ANSWER_TIMEOUT)?);
-        let parameters: Vec<_> = parameters.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        let headers: Vec<_> = self.tenant.iter().map(|tenant| ("X-Scope-OrgID", tenant.as_str())).collect();
-        let waiting = Waiting::begin();
-        let answer = client.get("/logmesh/v1/experiment", &parameters, &headers);
-        waiting.end();
-        let answer = answer?;
-        if self.strict && answer.status == 503 && answer.complete == Some(false) {
-            warn_with_names(&client, self.tenant.as_deref(), &[answer.text()]);
-            return Ok(Exit::Incomplete);
-        }
-        let answer = answer.accepted(&client).map_err(Failure::of_arguments)?;
-        let Reply { data: report, warnings } = answer.json(&client)?;
-        if self.is_final && !report.is_final {
-            return Err(Failure::NotDone("this node runs an older release, which lacks --final".to_owned()));
-        }
-        let text = if self.json { String::from_utf8_lossy(&answer.body).into_owned() } else { show::report(&report) };
-        let written = writeln!(stdout(), "{}", text.trim_end());
-        report.notes.iter().for_each(|note| warn(&printable(&note.text)));
-        warn_with_names(&client, self.tenant.as_deref(), &warnings);
-        // A closed pipe counts as success, which must not replace a verdict.
-        Ok(match report.verdict {
-            _ if !self.check => written.map(|()| Exit::Done)?,
-            Verdict::Pass => Exit::Done,
-            Verdict::Fail => Exit::CheckFailed,
-            Verdict::NotEnoughData => Exit::Undecided,
+        self.asking.run("/logmesh/v1/experiment", self.parameters()?, self.check, |report: Report| {
+            if self.is_final && !report.is_final {
+                return Err(Failure::NotDone("this node runs an older release, which lacks --final".to_owned()));
+            }
+            let (text, verdict) = (show::report(&report), report.verdict);
+            Ok(Printed { text, verdict, notes: report.notes.into_iter().map(|note| note.text).collect() })
         })
     }
 
@@ -114,7 +72,7 @@ impl Experiment {
             return Err(Failure::Usage("--check needs an --outcome".to_owned()));
         }
         parameters.extend(outcomes.into_iter().chain(self.period.parameters()));
-        parameters.extend([("final", self.is_final.to_string()), ("strict", self.strict.to_string())]);
+        parameters.push(("final", self.is_final.to_string()));
         Ok(parameters)
     }
 }

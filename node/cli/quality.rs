@@ -40,10 +40,9 @@ impl Quality {
             return Err(Failure::Usage("--check needs --min, --max, or --against with --tolerance".to_owned()));
         }
         parameters.extend([("prediction", prediction)].into_iter().chain(period.parameters()));
-        asking.run("/logmesh/v1/quality", parameters, check, |report: Report| Printed {
-            text: show::report(&report),
-            verdict: report.verdict,
-            notes: report.notes.into_iter().map(|note| note.text).collect(),
+        asking.run("/logmesh/v1/quality", parameters, check, |report: Report| {
+            let (text, verdict) = (show::report(&report), report.verdict);
+            Ok(Printed { text, verdict, notes: report.notes.into_iter().map(|note| note.text).collect() })
         })
     }
 }

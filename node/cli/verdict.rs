@@ -51,7 +51,7 @@ impl Asking {
         path: &str,
         mut parameters: Vec<(&str, String)>,
         checks: bool,
-        print: impl FnOnce(R) -> Printed,
+        print: impl FnOnce(R) -> Result<Printed, Failure>,
     ) -> Result<Exit, Failure> {
         parameters.push(("strict", self.strict.to_string()));
         let client = self.target.client(ANSWER_TIMEOUT)?;
@@ -67,7 +67,7 @@ impl Asking {
         }
         let answer = answer.accepted(&client).map_err(Failure::of_arguments)?;
         let Reply { data, warnings } = answer.json(&client)?;
-        let Printed { text, notes, verdict } = print(data);
+        let Printed { text, notes, verdict } = print(data)?;
         let text = if self.json { String::from_utf8_lossy(&answer.body).into_owned() } else { text };
         let written = writeln!(stdout(), "{}", text.trim_end());
         notes.iter().for_each(|note| warn(&printable(note)));
