@@ -3,7 +3,7 @@
 use super::text::unescape;
 use super::{JsonError, JsonScanner, NON_FINITE, Raw, Scan};
 use crate::paths::PathStep;
-use crate::pipeline::labels::{FieldSink, TooManyFields};
+use crate::pipeline::labels::{FieldSink, TooManyFields, as_text};
 
 /// A sink that ignores all fields, for scans that only need the positions of values.
 pub(super) struct NoFields;
@@ -80,7 +80,7 @@ pub(crate) fn push_value(line: &[u8], (start, end): (usize, usize), out: &mut St
         b"null" => {}
         [b'"', content @ .., b'"'] => push_content(content, out),
         other if NON_FINITE.iter().any(|word| word.as_bytes() == other) => {}
-        other => out.push_str(&String::from_utf8_lossy(other)),
+        other => out.push_str(&as_text(other)),
     }
 }
 
@@ -92,7 +92,7 @@ fn push_content(content: &[u8], out: &mut String) {
     if memchr::memchr(b'\\', content).is_some() {
         unescape(content, out);
     } else {
-        out.push_str(&String::from_utf8_lossy(content));
+        out.push_str(&as_text(content));
     }
 }
 

@@ -2,6 +2,8 @@
 
 use memchr::memchr2;
 
+use crate::pipeline::labels::as_text;
+
 /// Returns the position of the first quote or backslash. Most strings are so short that comparing eight bytes at a time
 /// is faster than a call of `memchr`.
 #[inline(always)]
@@ -73,7 +75,7 @@ pub(super) fn escape_len(rest: &[u8]) -> Option<usize> {
 pub(crate) fn unescape(raw: &[u8], out: &mut String) {
     let mut rest = raw;
     while let Some(at) = memchr::memchr(b'\\', rest) {
-        out.push_str(&String::from_utf8_lossy(&rest[..at]));
+        out.push_str(&as_text(&rest[..at]));
         rest = &rest[at..];
         let simple = match rest.get(1) {
             Some(b'u') => {
@@ -93,7 +95,7 @@ pub(crate) fn unescape(raw: &[u8], out: &mut String) {
         out.push(simple);
         rest = &rest[2..];
     }
-    out.push_str(&String::from_utf8_lossy(rest));
+    out.push_str(&as_text(rest));
 }
 
 /// Decodes `\uXXXX` or a surrogate pair. Returns the character and the length of the escape.
