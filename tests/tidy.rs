@@ -368,7 +368,7 @@ const SERVER_MODULES: Uses = &[
     ("listen", &["intake"]),
     ("app", &["auth", "forwarders", "forwarding", "intake"]),
     ("changes", &["app", "rules"]),
-    ("transfer", &["app", "archive", "auth", "changes", "forwarders", "snapshot"]),
+    ("transfer", &["app", "archive", "auth", "changes", "forwarders", "rules", "snapshot"]),
     (
         "http",
         &[
