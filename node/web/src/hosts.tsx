@@ -5,6 +5,7 @@ import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { overviewOf } from "./dashboards/address";
 import { BoardLink } from "./dashboards/link";
+import { FindBar } from "./findbar";
 import { bytes, count, length, plural, visible } from "./format";
 import { getJson } from "./node";
 import { Command } from "./shell";
@@ -132,17 +133,15 @@ function Table({ sorted, heads }: { sorted: Listed[]; heads: VNode[] }): VNode {
   const counts = STATES.map(name => ({ name, size: sorted.filter(host => host.state === name).length }));
   return (
     <>
-      <div class="find finder">
-        <input
-          type="search"
-          placeholder="Find a host, role, key or label"
-          aria-label="Find a host"
-          value={wanted}
-          onInput={event => {
-            setWanted(event.currentTarget.value);
-            setLimit(ROWS_FIRST);
-          }}
-        />
+      <FindBar
+        name="Find a host"
+        placeholder="Find a host, role, key or label"
+        value={wanted}
+        change={text => {
+          setWanted(text);
+          setLimit(ROWS_FIRST);
+        }}
+      >
         {counts
           .filter(({ name, size }) => size || name === state)
           .map(({ name, size }) => (
@@ -163,7 +162,7 @@ function Table({ sorted, heads }: { sorted: Listed[]; heads: VNode[] }): VNode {
           {found.length < sorted.length && `${count(found.length)} of `}
           {plural(sorted.length, "host")}
         </span>
-      </div>
+      </FindBar>
       <table class="nodes">
         <thead>
           <tr>{heads}</tr>

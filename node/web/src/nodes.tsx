@@ -2,6 +2,7 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import { FindBar } from "./findbar";
 import { bytes, count, length, plural, share } from "./format";
 import { isAnswering, namesOf } from "./members";
 import { type Member, nameOf } from "./node";
@@ -145,14 +146,7 @@ interface FinderProps {
 function Finder({ members, zones, wanted, setWanted }: FinderProps): VNode {
   const named = zones.length > 1 && zones.length <= FEW ? zones.filter(Boolean) : [];
   return (
-    <div class="find finder">
-      <input
-        type="search"
-        placeholder="Find a node, state or version"
-        aria-label="Find a node"
-        value={wanted}
-        onInput={event => setWanted(event.currentTarget.value)}
-      />
+    <FindBar name="Find a node" placeholder="Find a node, state or version" value={wanted} change={setWanted}>
       {named.map(zone => {
         const inside = members.filter(member => member.zone === zone);
         return (
@@ -167,7 +161,7 @@ function Finder({ members, zones, wanted, setWanted }: FinderProps): VNode {
           </button>
         );
       })}
-    </div>
+    </FindBar>
   );
 }
 

@@ -2,6 +2,7 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import { FindBar } from "../findbar";
 import { count, plural, visible } from "../format";
 import { mayTry } from "../session";
 import { ActiveAlerts, alertsOf } from "./active";
@@ -56,15 +57,7 @@ function Lists({ rules, silences }: { rules: Rule[]; silences?: Silence[] }): VN
   return (
     <>
       {(rules.length > FEW || typed) && (
-        <div class="find finder">
-          <input
-            type="search"
-            placeholder="Find a rule, label, group or node"
-            aria-label="Find a rule"
-            value={typed}
-            onInput={event => setTyped(event.currentTarget.value)}
-          />
-        </div>
+        <FindBar name="Find a rule" placeholder="Find a rule, label, group or node" value={typed} change={setTyped} />
       )}
       {rules.length > 0 && (!words.length || alerts.length > 0) && (
         <ActiveAlerts alerts={alerts} silences={silences ?? []} />

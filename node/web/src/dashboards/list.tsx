@@ -3,6 +3,7 @@
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { act, changes, cut, failure, Problem, Rows, usePolled } from "../alerts/parts";
+import { FindBar } from "../findbar";
 import { count, moment, plural, visible } from "../format";
 import { HOSTS } from "../readable";
 import { mayTry } from "../session";
@@ -41,21 +42,14 @@ export function List(): VNode {
   return (
     <main class="mesh alerts boards">
       <h1 class="sr">Dashboards</h1>
-      <div class="find finder">
-        <input
-          type="search"
-          placeholder="Find a dashboard, service or host"
-          aria-label="Find a dashboard, service or host"
-          value={typed}
-          onInput={event => setTyped(event.currentTarget.value)}
-        />
+      <FindBar name="Find a dashboard, service or host" value={typed} change={setTyped}>
         <span class="gap" />
         {mayTry("save") && (
           <button type="button" class="btn box" onClick={() => setNaming(true)}>
             New dashboard
           </button>
         )}
-      </div>
+      </FindBar>
       <Problem text={failure.value || saved.error || sources.error} />
       <section aria-label="Dashboards">
         <header>
