@@ -134,7 +134,7 @@ fn users_who_return_count_once_in_checks_baselines_and_alerts() {
     let canary = |rest| format!("compare {RANKER}|logfmt --by version --of 1,{rest}");
     for (command, expected) in [
         (canary("2"), (0, "user_id repeats (")),
-        (canary("2 --unit user_id"), (0, "units of user_id\nNo difference")),
+        (canary("2 --unit user_id"), (0, "units of user_id\n\nNo difference")),
         (canary("2 --check"), (6, "no verdict: differences in age, but none if each user_id counts once")),
         (canary("2 --check --unit user_id"), (0, "for each user_id: 1,000, and 1,000 in the baseline")),
         (canary("6 --check --unit user_id"), (5, "refund (besides 0)")),

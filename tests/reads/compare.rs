@@ -32,14 +32,15 @@ fn comparisons_cover_the_whole_mesh_however_lines_are_spread() {
         push_third(&mesh.client(at), "default", at as u64, now);
         push_third(&mesh.client(1), "together", at as u64, now);
     }
-    let report = data(&mesh, PATH, &BY_VERSION);
+    let end = now.to_string();
+    let report = data(&mesh, PATH, &[&BY_VERSION[..], &[("end", &end)]].concat());
     assert_eq!(report["selection"], json!({ "lines": 600, "examined": 600 }));
     assert_eq!(report["baseline"], json!({ "lines": 10_500, "examined": 10_000 }));
     let client = mesh.client(0);
     let command = |more: &[&str]| run_logmesh(&[&["compare", QUERY, "--node", &client.url("")], more].concat());
-    let (_, together, _) = command(&["--by", "version", "--of", "1.8,1.9", "--tenant", "together", "--json"]);
-    let together = &serde_json::from_str::<serde_json::Value>(&together).unwrap()["data"];
-    ["verdict", "selection", "baseline", "findings"].iter().for_each(|name| assert_eq!(together[name], report[name]));
+    let (_, together, _) =
+        command(&["--by", "version", "--of", "1.8,1.9", "--tenant", "together", "--to", &end, "--json"]);
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&together).unwrap()["data"], report);
 
     let (_, printed, _) = command(&["--since", "5m", "--offset", "12m", "--ignore", "version"]);
     assert!(printed.starts_with("Entries from ") && printed.contains("Z, and the baseline from "), "{printed}");
