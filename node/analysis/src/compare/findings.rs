@@ -12,7 +12,8 @@ pub(super) fn find(table: &Table<'_>, threshold: f64) -> Vec<Finding> {
     let columns: Vec<_> = table.columns.iter().map(|column| (column, Numbers::of(column))).collect();
     let features: Vec<_> = columns.iter().flat_map(|(column, numbers)| features(column, numbers.as_ref())).collect();
     let numeric = columns.iter().filter_map(|(column, numbers)| Some((*column, numbers.as_ref()?)));
-    let unusual = Vec::from_iter(table.columns.iter().filter_map(|column| Some((column, Numbers::unusual(column)?))));
+    let unusual =
+        Vec::from_iter(table.columns.iter().filter_map(|column| Some((column, Numbers::unusual(table, column)?))));
     let criteria = Criteria { threshold, tests: features.len() + numeric.clone().count() + unusual.len() };
     let totals = table.count(0..table.sets.len());
     let differences = features.into_iter().filter_map(|(column, measure, lines)| {

@@ -2,6 +2,7 @@
 
 use logmesh_template::units::{byte_size, label_duration};
 
+use super::cells::is_missing;
 use super::columns::{Column, Table};
 use super::statistics::Criteria;
 use super::{Finding, LINES_MIN, Measure, Unit};
@@ -18,15 +19,23 @@ pub(super) struct Numbers {
 impl Numbers {
     /// Returns the numbers if more than half of the values are numbers of one unit. Returns `None` for codes and ids.
     pub(super) fn of(column: &Column<'_>) -> Option<Self> {
-        Self::read(column).filter(|numbers| numbers.unit != Unit::None || column.values().len() > CATEGORIES_MAX)
+        Self::read(column).filter(|numbers| !numbers.are_categories(column))
     }
 
-    /// Returns the other numbers of a field that mostly has a few [usual ones](usual_numbers).
-    pub(super) fn unusual(column: &Column<'_>) -> Option<Self> {
+    /// Returns the other numbers of a field that mostly has a few [usual ones](usual_numbers), or all numbers of a rare field
+    /// that counts as categories. Their shares of all lines are too small to show a change.
+    pub(super) fn unusual(table: &Table<'_>, column: &Column<'_>) -> Option<Self> {
         let mut numbers = Self::read(column)?;
-        let besides = usual_numbers(&numbers.sorted(|_| true))?;
-        numbers.cells.retain(|(_, number)| !besides.contains(number));
-        (numbers.cells.len() >= 2 * LINES_MIN).then_some(Self { besides, ..numbers })
+        if 10 * numbers.cells.len() >= table.sets.len() || !numbers.are_categories(column) {
+            let besides = usual_numbers(&numbers.sorted(|_| true))?;
+            numbers.cells.retain(|(_, number)| !besides.contains(number));
+            numbers.besides = besides;
+        }
+        (numbers.cells.len() >= 2 * LINES_MIN).then_some(numbers)
+    }
+
+    fn are_categories(&self, column: &Column<'_>) -> bool {
+        self.unit == Unit::None && column.values().len() <= CATEGORIES_MAX
     }
 
     fn read(column: &Column<'_>) -> Option<Self> {
@@ -34,10 +43,11 @@ impl Numbers {
         if CODES.contains(&last_word.as_str()) || column.name.ends_with("Id") || column.name.ends_with("Code") {
             return None;
         }
+        let present = column.cells.iter().filter(|(_, value)| !is_missing(value)).count();
         [Unit::None, Unit::Seconds, Unit::Bytes].into_iter().find_map(|unit| {
             let cells = column.cells.iter().filter_map(|(line, value)| Some((*line, parse(value, unit)?)));
             let numbers = Self { unit, cells: cells.collect(), besides: Vec::new() };
-            (2 * numbers.cells.len() > column.cells.len()).then_some(numbers)
+            (2 * numbers.cells.len() > present).then_some(numbers)
         })
     }
 
@@ -76,7 +86,7 @@ impl Numbers {
     fn is_counter(&self) -> bool {
         let rises = self.cells.windows(2).filter(|pair| pair[0].1 < pair[1].1).count();
         let falls = self.cells.windows(2).filter(|pair| pair[0].1 > pair[1].1).count();
-        self.unit == Unit::None && rises > 9 * falls && (self.besides.is_empty() || rises > LINES_MIN)
+        self.unit == Unit::None && rises > LINES_MIN.max(9 * falls)
     }
 }
 

@@ -74,9 +74,7 @@ impl<'a> Observations<'a> {
         let counts = thinned.0.each_ref().map(|sample| {
             let (counts, has_units) = count_lines(sample, choice);
             if !has_units && counts.len() >= LINES_MIN {
-                let table = Table::new(samples);
-                let others = table.names().into_iter().filter(|name| !choice.is_unit(name)).collect();
-                unmatched = Some(Unmatched::absent(Parameter::Unit, unit, &others));
+                unmatched = Some(lacking(samples, unit));
             }
             counts
         });
@@ -172,6 +170,15 @@ impl Repetition {
         let (lines, squares): (usize, usize) = (counts.values().sum(), counts.values().map(|it| it * it).sum());
         let repeats = counts.len() >= LINES_MIN && squares as f64 > DESIGN_EFFECT_MAX * lines as f64;
         repeats.then(|| Self { field: column.name.to_owned(), lines, values: counts.len() })
+    }
+}
+
+/// Explains why a set has no units.
+fn lacking(samples: &Samples, unit: &str) -> Unmatched {
+    let names = Table::new(samples).names();
+    match names.contains(unit) {
+        true => Unmatched::new(Parameter::Unit, unit, format!("no line of a set has an id in the field {unit}")),
+        false => Unmatched::absent(Parameter::Unit, unit, &names),
     }
 }
 

@@ -17,7 +17,7 @@ fn feature(seed: u64, (usual, values): (&str, u64), scale: f64) -> Samples {
 
 #[test]
 fn rare_numbers_that_change_their_scale_are_found() {
-    for kind in [("0", 900), ("0.0", 3), ("0", 1), ("-1", 900), ("null", 900)] {
+    for kind in [("0", 900), ("0.0", 3), ("0", 1), ("-1", 900), ("null", 900), ("", 3)] {
         let swapped = Samples([1, 0].map(|set| feature(3, kind, 1.0).0[set].clone()));
         let stored = serde_json::to_value(Profile::of_selection(&swapped, Choice::default(), None).unwrap().0).unwrap();
         for (scale, expected) in [(1.0, Check::Pass), (1_000.0, Check::Fail), (0.001, Check::Fail)] {
