@@ -111,7 +111,7 @@ fn hostile_expressions() -> Vec<String> {
 fn a_regular_expression_on_a_long_line_times_out() {
     let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_QUERY_TIMEOUT", "1s")]);
-    // A random line of the maximum length.
+    // A long random line.
     let mut noise = 1u32;
     let line: String = (0..256 << 10)
         .map(|_| {

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { eventually, finds, look, push, run, search } from "./browser.mjs";
 
-const handbook = Array.from({ length: 10_500 }, (_, at) => `Rule ${at}: a "parcel" to Zürich needs a label.\n`).join("");
-const question = `${handbook}Where is my xylophone?`;
+const rules = Array.from({ length: 10_500 }, (_, at) => `Rule ${at}: a "parcel" to Zürich needs a label.\n`);
+const question = `${rules.join("")}Where is my xylophone?`;
 const MARKUP = "<img src=x onerror=alert(1)>";
 const say = (role, ...parts) => ({ role, parts });
 const text = content => ({ type: "text", content });
@@ -47,7 +47,9 @@ await run(async open => {
   await push([
     record("details", "", details),
     record("flat", "", flat),
-    ...events.map(([name, body]) => record("events", JSON.stringify(body), { event_name: `gen_ai.${name}`, span_id: "a1" })),
+    ...events.map(([name, body]) =>
+      record("events", JSON.stringify(body), { event_name: `gen_ai.${name}`, span_id: "a1" }),
+    ),
     record("events", '{"content":"another request"}', { event_name: "gen_ai.user.message", span_id: "b2" }),
   ]);
   const page = await open();

@@ -17,7 +17,7 @@ from logs import HOUR
 
 JOB = "files"
 PUSH_BYTES = 1 << 20
-# The default limit of Logmesh and of VictoriaLogs. No system gets a longer line.
+# The default limit of VictoriaLogs. No system gets a longer line.
 LINE_BYTES_MAX = 256 << 10
 SECOND_NANOS = 10**9
 # Formats by their first bytes.

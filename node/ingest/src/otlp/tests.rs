@@ -247,16 +247,20 @@ fn a_response_without_rejections_is_empty() {
 fn small_bodies_cannot_expand_without_limit() {
     // All records share a resource of 50 kB, which would be copied to each of them.
     let large = vec![entry("x", text(&"y".repeat(50_000)))];
-    let mut logs = resource_logs(Some(large), vec![]);
-    logs.scope_logs[0].log_records = vec![LogRecord::default(); 100_000];
-    let body = ExportLogsServiceRequest { resource_logs: vec![logs] }.encode_to_vec();
-    assert_eq!(decode_protobuf(&body, &Limits::default(), NOW).unwrap_err().status(), 413);
+    // That also applies to records that are too old.
+    for time_unix_nano in [0, 1] {
+        let mut logs = resource_logs(Some(large.clone()), vec![]);
+        logs.scope_logs[0].log_records = vec![LogRecord { time_unix_nano, ..LogRecord::default() }; 100_000];
+        let body = ExportLogsServiceRequest { resource_logs: vec![logs] }.encode_to_vec();
+        assert_eq!(decode_protobuf(&body, &Limits::default(), NOW).unwrap_err().status(), 413);
+    }
     // The flattened name of a nested map contains the names of all outer maps, so it would grow with each level.
     let mut map = vec![entry("leaf", text("x")); 500];
     for _ in 0..12 {
         map = vec![entry(&"k".repeat(50_000), value(Any::KvlistValue(KeyValueList { values: map })))];
     }
-    let accepted = decode(&request(vec![], vec![LogRecord { attributes: map, ..record("x") }]), &Limits::default());
+    let limits = Limits { metadata_bytes_max: 64 << 10, ..Limits::default() };
+    let accepted = decode(&request(vec![], vec![LogRecord { attributes: map, ..record("x") }]), &limits);
     assert_eq!((accepted.record_count, accepted.adapted.count), (1, 1));
     assert!(accepted.groups[0].chunks[0].len() < 70_000);
 }

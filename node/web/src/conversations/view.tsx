@@ -13,7 +13,7 @@ import { exchangeOf, isOneMessage, type Message } from "./messages";
 const MARGIN = 15 * 60e3;
 /** Messages at each end of a long conversation that are shown before one asks for the rest. */
 const ENDS = 10;
-/** Characters at each end of a long text, and around the first match in it, that are shown before one asks for the rest. */
+/** Characters that are shown at first of each end of a long text, and around the first match in it. */
 const PIECE = 300;
 /** Blocks of a whole text, which end with a line if they can. The browser lays out only those in sight. */
 const BLOCK = /[^]{1,4000}(?:\n|$)|[^]{1,4000}/gu;
@@ -50,7 +50,7 @@ const tokens = (text: string): string => `${Number.isFinite(+text) ? count(+text
 function useEvents(line: Line): [Line[], string] {
   const { labels, metadata, time } = line;
   const hasOthers = isOneMessage(line);
-  const alone = metadata.span_id ? "looking for the other messages…" : "one message, without a span_id to find others";
+  const alone = metadata.span_id ? "looking for the other messages…" : "no span_id leads to other messages";
   const [found, setFound] = useState<[Line[], string]>([[line], hasOthers ? alone : ""]);
   useEffect(() => {
     if (!hasOthers || !metadata.span_id) return;
