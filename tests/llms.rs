@@ -75,9 +75,9 @@ fn a_long_prompt_is_redacted_followed_copied_sealed_restored_and_erased() {
     assert!(!search(&mesh.nodes[0].plan.data, "xylophone").is_empty());
     run(&mesh, &["delete", "--text", "xylophone", "--now", "--yes"]);
     assert_eq!(count(&mesh.client(0), r#"{service_name="chat"}"#), 0);
-    let is_erased = || run(&mesh, &["delete", "--status"]).contains("  erased  ").then_some(());
-    eventually(LONG_TIMEOUT, "the prompt is erased", is_erased);
-    assert!(search(&mesh.nodes[0].plan.data, "xylophone").is_empty());
+    let is_erased = || run(&mesh, &["delete", "--status"]).contains("  erased  ");
+    let is_gone = || (is_erased() && search(&mesh.nodes[0].plan.data, "xylophone").is_empty()).then_some(());
+    eventually(LONG_TIMEOUT, "no file has the prompt", is_gone);
 }
 
 #[test]

@@ -8,10 +8,11 @@ import { exchangeOf, isOneMessage, type Message } from "./messages";
 /** Most characters of a message. A longer one shows its end, where a prompt has its question. */
 const SHOWN = 80;
 
-/** Returns the last question and what follows it, if the line is empty or is the event of one message. */
+/** Returns the last question and its answer for an empty line or one message, or the name of another empty event. */
 export function summaryOf(line: Line, wanted: RegExp | null): Run[] | null {
   const exchange = !line.text || isOneMessage(line) ? exchangeOf(line) : null;
-  if (!exchange) return null;
+  const event = line.metadata.event_name;
+  if (!exchange) return !line.text && event ? [{ text: event, style: "k" }] : null;
   const { messages, model } = exchange;
   const question = messages.map(({ role }) => role).lastIndexOf("user");
   const runs = messages.slice(question < 0 ? -1 : question).flatMap(message => [
