@@ -54,11 +54,13 @@ fn a_long_prompt_is_redacted_followed_copied_sealed_restored_and_erased() {
     let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(2, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")]);
     run(&mesh, &["rules", "add", "pin", "--redact", "--regex", "PIN[0-9]+", "--yes"]);
+    assert_eq!(push_loki(&mesh.client(0), "chat", vec![entry("started", &json!({}))]), 204);
     let mut tail = Tail::open(&mesh.client(1), &[("query", r#"{service_name="chat"}"#)], &[]).unwrap();
-    let text = format!("{} PIN4711", prompt(1 << 20));
+    let (text, mut received) = (format!("{} PIN4711", prompt(1 << 20)), Received::default());
+    tail.read_until(&mut received, LONG_TIMEOUT, "the tail is running", |received| received.times.len() == 1);
     assert_eq!(push_loki(&mesh.client(0), "chat", vec![entry("asked", &json!({ "prompt": text }))]), 204);
-    let (stored, mut received) = (text.replace("PIN4711", "[redacted]"), Received::default());
-    tail.read_until(&mut received, LONG_TIMEOUT, "the entry arrives", |received| !received.times.is_empty());
+    let stored = text.replace("PIN4711", "[redacted]");
+    tail.read_until(&mut received, LONG_TIMEOUT, "the entry arrives", |received| received.times.len() == 2);
     assert!(received.frame["streams"][0]["stream"]["prompt"] == stored);
     mesh.wait_converged(LONG_TIMEOUT);
     (0..2).for_each(|at| wait_sealed(&mesh.client(at)));
@@ -74,7 +76,7 @@ fn a_long_prompt_is_redacted_followed_copied_sealed_restored_and_erased() {
     assert!(entries(&mesh, "xylophone")[0]["labels"]["prompt"] == stored);
     assert!(!search(&mesh.nodes[0].plan.data, "xylophone").is_empty());
     run(&mesh, &["delete", "--text", "xylophone", "--now", "--yes"]);
-    assert_eq!(count(&mesh.client(0), r#"{service_name="chat"}"#), 0);
+    assert_eq!(count(&mesh.client(0), r#"{service_name="chat"}"#), 1);
     let is_erased = || run(&mesh, &["delete", "--status"]).contains("  erased  ");
     let is_gone = || (is_erased() && search(&mesh.nodes[0].plan.data, "xylophone").is_empty()).then_some(());
     eventually(LONG_TIMEOUT, "no file has the prompt", is_gone);
