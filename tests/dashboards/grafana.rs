@@ -120,6 +120,13 @@ fn transformations_become_columns_groups_and_counts_or_are_named() {
         let named = report.lines().find_map(|line| line.split_once("without the transformations "));
         assert_eq!(named.map_or("", |(_, names)| names), lost, "{report}");
     }
+    for (shows_each, expected) in [(false, format!("sum({series}\n)")), (true, series.to_owned())] {
+        let options = json!({ "reduceOptions": { "calcs": ["sum"], "values": shows_each } });
+        let panel =
+            json!({ "type": "stat", "targets": [{ "expr": series, "queryType": "instant" }], "options": options });
+        let (dashboard, _) = import(&mesh.client(0), &json!({ "panels": [panel] }).to_string());
+        assert_eq!(dashboard["panels"][0]["query"], expected);
+    }
 }
 
 /// Returns the saved dashboard and the report.

@@ -39,6 +39,10 @@ pub(super) fn translate(
         } else if panel.kind != Kind::Chart {
             let name = transformations.take_reducer().unwrap_or_else(|| text(calculation));
             panel.reduce = reduction_of(original, first, &panel.query, &name, &mut notes).to_owned();
+            let shows_each = flag(&original["options"]["reduceOptions"]["values"]);
+            if panel.kind == Kind::Number && is_instant(first) && !shows_each {
+                aggregate_series(&mut panel, &name);
+            }
         }
     }
     let transformations = transformations.lost();
@@ -107,6 +111,22 @@ fn count_series(panel: &mut Panel) {
     // A query can end with a comment.
     panel.query = format!("count({})", Vec::from_iter(queries.map(|query| format!("({query}\n)"))).join(" or "));
     panel.legend.clear();
+}
+
+/// Grafana makes one table of the series of an instant query, so a stat calculates across them.
+fn aggregate_series(panel: &mut Panel, calculation: &str) {
+    let operator = match calculation {
+        "sum" | "min" | "max" | "count" => calculation,
+        "mean" => "avg",
+        _ => return,
+    };
+    let further = panel.more.iter_mut().map(|it| (&mut it.query, &mut it.legend));
+    for (query, legend) in further.chain([(&mut panel.query, &mut panel.legend)]) {
+        *query = format!("{operator}({query}\n)");
+        if legend.contains("{{") {
+            legend.clear();
+        }
+    }
 }
 
 fn is_instant(target: &Value) -> bool {
