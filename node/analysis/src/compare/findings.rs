@@ -9,11 +9,14 @@ use super::{Finding, LINES_MIN, Measure};
 
 /// Returns the differences between the sets, largest first.
 pub(super) fn find(table: &Table<'_>, threshold: f64) -> Vec<Finding> {
-    let columns: Vec<_> = table.columns.iter().map(|column| (column, Numbers::of(column))).collect();
+    let (mut columns, mut unusual) = (Vec::new(), Vec::new());
+    for column in &table.columns {
+        let numbers = Numbers::of(column);
+        unusual.extend(numbers.as_ref().and_then(|numbers| Some((column, numbers.unusual(table, column)?))));
+        columns.push((column, numbers.filter(|numbers| !numbers.are_categories(column))));
+    }
     let features: Vec<_> = columns.iter().flat_map(|(column, numbers)| features(column, numbers.as_ref())).collect();
     let numeric = columns.iter().filter_map(|(column, numbers)| Some((*column, numbers.as_ref()?)));
-    let unusual =
-        Vec::from_iter(table.columns.iter().filter_map(|column| Some((column, Numbers::unusual(table, column)?))));
     let criteria = Criteria { threshold, tests: features.len() + numeric.clone().count() + unusual.len() };
     let totals = table.count(0..table.sets.len());
     let differences = features.into_iter().filter_map(|(column, measure, lines)| {

@@ -17,28 +17,22 @@ pub(super) struct Numbers {
 }
 
 impl Numbers {
-    /// Returns the numbers if more than half of the values are numbers of one unit. Returns `None` for codes and ids.
-    pub(super) fn of(column: &Column<'_>) -> Option<Self> {
-        Self::read(column).filter(|numbers| !numbers.are_categories(column))
-    }
-
     /// Returns the other numbers of a field that mostly has a few [usual ones](usual_numbers), or all numbers of a rare field
     /// that counts as categories. Their shares of all lines are too small to show a change.
-    pub(super) fn unusual(table: &Table<'_>, column: &Column<'_>) -> Option<Self> {
-        let mut numbers = Self::read(column)?;
-        if 10 * numbers.cells.len() >= table.sets.len() || !numbers.are_categories(column) {
-            let besides = usual_numbers(&numbers.sorted(|_| true))?;
-            numbers.cells.retain(|(_, number)| !besides.contains(number));
-            numbers.besides = besides;
-        }
-        (numbers.cells.len() >= 2 * LINES_MIN).then_some(numbers)
+    pub(super) fn unusual(&self, table: &Table<'_>, column: &Column<'_>) -> Option<Self> {
+        let is_rare = 10 * self.cells.len() < table.sets.len() && self.are_categories(column);
+        let besides = if is_rare { Vec::new() } else { usual_numbers(&self.sorted(|_| true))? };
+        let cells = Vec::from_iter(self.cells.iter().copied().filter(|(_, number)| !besides.contains(number)));
+        (cells.len() >= 2 * LINES_MIN).then_some(Self { unit: self.unit, cells, besides })
     }
 
-    fn are_categories(&self, column: &Column<'_>) -> bool {
+    /// Returns whether the numbers are so few that they are compared one by one.
+    pub(super) fn are_categories(&self, column: &Column<'_>) -> bool {
         self.unit == Unit::None && column.values().len() <= CATEGORIES_MAX
     }
 
-    fn read(column: &Column<'_>) -> Option<Self> {
+    /// Returns the numbers if more than half of the values are numbers of one unit. Returns `None` for codes and ids.
+    pub(super) fn of(column: &Column<'_>) -> Option<Self> {
         let last_word = column.name.rsplit('_').next().unwrap_or_default().to_ascii_lowercase();
         if CODES.contains(&last_word.as_str()) || column.name.ends_with("Id") || column.name.ends_with("Code") {
             return None;
