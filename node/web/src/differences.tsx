@@ -108,6 +108,7 @@ function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNod
           </p>
         ))}
         <BaselineChoice usual={usual[1]} />
+        <UnitChoice unit={unit} usual={report?.units?.field} />
       </header>
       <div role="status">
         {!result && <p class="note waiting">Comparing…</p>}
@@ -120,14 +121,14 @@ function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNod
         {report && <p class={report.findings.length ? "sr" : "note"}>{summary(report, !!selection)}</p>}
       </div>
       {given.length > 0 && <p class="note">As in the rule: {cut(given.join("; "), 600)}.</p>}
+      {report && <UnitNotes report={report} />}
       {report && <Sections report={report} names={names} />}
-      {result && <UnitChoice unit={unit} report={report} />}
     </section>
   );
 }
 
 function Sections({ report, names }: { report: Report; names: string[] }): VNode {
-  const { findings, selection, baseline, minor = [], groups = [], left_out = [], each, range, baseline_range } = report;
+  const { findings, selection, baseline, minor = [], groups = [], left_out = [], each, units, range, baseline_range } = report;
   const list = (findings: Finding[]) => <Findings {...{ findings, names }} onChoose={uncover} />;
   const unjudged = groups.filter(({ verdict }) => verdict === "too_few_lines").length + (report.groups_left_out ?? 0);
   return (
@@ -155,6 +156,11 @@ function Sections({ report, names }: { report: Report; names: string[] }): VNode
         </p>
       )}
       {left_out.length > 0 && <p class="note">Not compared: {cut(left_out.join(", "), 600)}.</p>}
+      {units && (
+        <p class="note">
+          Compared {count(units.selection)} and {plural(units.baseline, "unit")}.
+        </p>
+      )}
       {range && (
         <p class="note">
           Covers {describeBounds(range)}
@@ -170,48 +176,54 @@ function Sections({ report, names }: { report: Report; names: string[] }): VNode
   );
 }
 
-/** Takes the field of which one line for each value counts, and offers an id that repeats. */
-function UnitChoice({ unit, report }: { unit: string; report?: Report }): VNode {
-  const { units, repetition, unmatched = [], reason = "" } = report ?? {};
-  const choose = (unit: string) => {
-    const options = { ...place.value.options, unit };
-    adjust({ options: Object.fromEntries(Object.entries(options).filter(([, value]) => value)) });
-  };
-  const warnings = unmatched.filter(({ parameter, summary }) => parameter === "unit" && !reason.includes(summary));
+function chooseUnit(unit: string): void {
+  const options = Object.entries({ ...place.value.options, unit });
+  adjust({ options: Object.fromEntries(options.filter(([, value]) => value)) });
+}
+
+/** Takes the field of which one line for each value counts. `usual` is that of a saved baseline. */
+function UnitChoice({ unit, usual }: { unit: string; usual?: string }): VNode {
+  const [draft, setDraft] = useState(unit);
+  useLayoutEffect(() => setDraft(unit), [unit]);
+  return (
+    <label class="against">
+      <span class="dim">One line for each</span>
+      <input
+        class="mono"
+        value={draft}
+        placeholder={usual ?? "e.g. user_id"}
+        autocapitalize="off"
+        spellcheck={false}
+        onInput={event => setDraft(event.currentTarget.value)}
+        onChange={event => chooseUnit(event.currentTarget.value.trim())}
+      />
+    </label>
+  );
+}
+
+/** Says why the findings may mislead, and offers an id that repeats as the unit. */
+function UnitNotes({ report: { units, repetition, unmatched = [] } }: { report: Report }): VNode {
   return (
     <>
-      {warnings.map(({ summary }) => (
-        <p key={summary} class="note lacking">
-          {visible(summary)}
-        </p>
-      ))}
+      {unmatched
+        .filter(({ parameter }) => parameter === "unit")
+        .map(({ summary }) => (
+          <p key={summary} class="answer warn">
+            {visible(summary)}
+          </p>
+        ))}
       {repetition && (
-        <p class="note">
-          <bdi class="mono">{cut(repetition.field)}</bdi> repeats{units && " in the baseline"}, so chance can look like
-          a difference.{" "}
+        <div class="answer warn">
+          <p>
+            <bdi class="mono">{cut(repetition.field)}</bdi> repeats{units && " in the baseline"}, so chance can look
+            like a difference.
+          </p>
           {!units && (
-            <button type="button" class="btn box" onClick={() => choose(repetition.field)}>
+            <button type="button" class="btn" onClick={() => chooseUnit(repetition.field)}>
               Count each once
             </button>
           )}
-        </p>
-      )}
-      <label class="note against">
-        One line for each
-        <input
-          class="mono"
-          key={unit}
-          defaultValue={unit}
-          placeholder={units?.field ?? "e.g. user_id"}
-          autocapitalize="off"
-          spellcheck={false}
-          onChange={event => choose(event.currentTarget.value.trim())}
-        />
-      </label>
-      {units && (
-        <p class="note">
-          Compared {count(units.selection)} and {plural(units.baseline, "unit")}.
-        </p>
+        </div>
       )}
     </>
   );

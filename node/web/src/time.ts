@@ -98,8 +98,11 @@ export function parseSpan(text: string, now = Date.now()): Span | null {
 }
 
 /** Describes the bounds of a range that a node has sent in RFC 3339. */
-export const describeBounds = ({ start, end }: { start: string; end: string }): string =>
-  describe({ from: Date.parse(start), to: Date.parse(end) })[1];
+export function describeBounds({ start, end }: { start: string; end: string }): string {
+  const [from, to] = [start, end].map(Date.parse);
+  const day = date(from) === date(to) ? "" : `${date(to)} `;
+  return `${date(from)} ${clock(from)} – ${day}${clock(to)} ${zoneName(to)}`;
+}
 
 /** Describes a range in words: its length, and its bounds. */
 export function describe(span: Span, [from, to] = rangeOf(span)): [string, string] {
