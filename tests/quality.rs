@@ -88,6 +88,12 @@ fn the_command_passes_only_what_the_labels_prove() {
         (5, "--by country --max false_positive_rate_gap=0.1", "false_positive_rate_gap of \"new\" is 0.5000"),
         (5, "--by country --each-group --min accuracy=0.6", "accuracy of \"new\" in the group \"fr\" is 0.5000"),
         (6, "--min accuracy=0.6 --labelled-min 90%", "800 of 1000 predictions have an outcome, and a pass needs 900"),
+        (0, "--by country --max selection_rate_gap=1", "Passes"),
+        (
+            6,
+            "--by batch --max selection_rate_gap=1",
+            "0 of 200 predictions have an outcome, and a pass needs 100 in the group \"9\"",
+        ),
         (6, "--min accuracy=0.6 --unit country", "No verdict: accuracy of \"new\" is 0.7500"),
         (6, "--min accuracy=0.6 --unit usr", "100.0% of the predictions lack a unit in \"usr\""),
         (6, "--min accuracy=0.6 --by contry", "no prediction has a group in \"contry\""),
@@ -188,7 +194,7 @@ fn orders() -> Vec<Value> {
         let (model, country) = (if is_new { "new" } else { "old" }, if is_french { "fr" } else { "de" });
         let text =
             format!("event=scored order={order} model={model} country={country} risk=0.{decile} decile={decile}");
-        lines.push(line(order, &text));
+        lines.push(line(order, &format!("{text} batch={}", order / 200)));
         if order < 1800 {
             lines.push(line(order + 3600, &json!({"event": "settled", "order": order, "fraud": is_fraud}).to_string()));
         }

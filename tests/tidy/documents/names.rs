@@ -45,6 +45,10 @@ impl Names {
         let mut metrics = captures(r"(?m)^\| `(logmesh_\w+)`", &metrics_page);
         let alerts = files.iter().filter(|path| path.starts_with("node/alerts/src/") && !path.ends_with("tests.rs"));
         metrics.extend(alerts.flat_map(|path| captures(r#""(logmesh_\w+)""#, &read(path))));
+        // The condition `quality` has an annotation for each parameter of its question.
+        let parameters =
+            captures(r#"\(\s*"(\w+)",\s*"[\w|=]+",\s*"[A-Z]"#, &read("node/experiment/src/quality/question.rs"));
+        metrics.extend(parameters.iter().map(|name| format!("logmesh_{name}")));
         Self {
             commands: commands(&commands_page),
             settings,

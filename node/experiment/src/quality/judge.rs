@@ -60,7 +60,7 @@ pub(super) fn judge(
             let rows = (group.unwrap_or(&version.all), group.map_or(other.map(|it| &it.all), alike));
             let applying =
                 question.requirements.iter().filter(|(metric, _)| group.is_none() || metric.gap_of().is_none());
-            let place = (version.all.name.as_str(), group.map(|group| group.name.as_str()));
+            let place = (version, group.map(|group| group.name.as_str()));
             checks.extend(applying.map(|requirement| check(question, *requirement, place, rows)));
         }
     }
@@ -81,7 +81,7 @@ pub(super) fn judge(
 fn check(
     question: &Question,
     (metric, bound): (Metric, Bound),
-    (version, group): (&str, Option<&str>),
+    (Version { all: Row { name: version, .. }, groups, .. }, group): (&Version, Option<&str>),
     (row, other): (&Row, Option<&Row>),
 ) -> Check {
     let of = |row: &Row| row.metrics.get(metric.name).copied();
@@ -99,7 +99,11 @@ fn check(
         }
     };
     let other = other.filter(|_| requirement == "tolerance");
-    let lack = [Some(row), other].into_iter().flatten().find_map(|row| lack_of_labels(question, row));
+    let lack = [Some(row), other].into_iter().flatten().find_map(|row| lack_of_labels(question, row, UNITS_MIN));
+    let mut compared = groups.iter().filter(|group| metric.gap_of().is_some() && !group.name.is_empty());
+    let lack = lack.or_else(|| {
+        compared.find_map(|it| Some(format!("{} in the group {:?}", lack_of_labels(question, it, 0)?, it.name)))
+    });
     let meets = |value: f64| if is_least { value >= limit } else { value <= limit };
     let (verdict, looks_met, finding) = match estimate {
         Some(Estimate { value, interval: Some([low, high]), count: LABELS_MIN.. }) => {
@@ -139,11 +143,11 @@ fn check(
     }
 }
 
-/// Returns the end of a sentence if a row has too few outcomes for a pass.
-fn lack_of_labels(question: &Question, row: &Row) -> Option<String> {
+/// Returns the end of a sentence if a row has too few outcomes for a pass: fewer than `least`, or than their share.
+fn lack_of_labels(question: &Question, row: &Row, least: u64) -> Option<String> {
     let Row { labelled, predictions, .. } = *row;
     let needed = if question.if_missing.is_some() { 0.0 } else { (question.labelled_min * predictions as f64).ceil() };
-    let needed = UNITS_MIN.max(needed as u64);
+    let needed = least.max(needed as u64);
     (labelled < needed)
         .then(|| format!("; {labelled} of {predictions} predictions have an outcome, and a pass needs {needed}"))
 }

@@ -19,7 +19,7 @@ fn with_a_unit_equal_versions_rarely_differ_although_users_return() {
     };
     let (with, without, real) = (alarms("u", 0.0, 200), alarms("", 0.0, 50), alarms("u", 0.3, 20));
     println!("alarms: {with} of 200 with a unit, {without} of 50 without, and {real} of 20 for a real loss");
-    assert!(with <= 16 && without > 10 && real >= 16);
+    assert!(with <= 16 && without > 8 && real >= 16);
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn report(form: &str, seed: u64, loss: f64) -> Report {
     for user in 0..400 {
         let (unit, version) = (format!("{seed} {user}"), [b"a", b"b"][user % 2]);
         let skill = random.random_range(0.4..1.0) - loss * (user % 2) as f64;
-        for nth in 0..(random.random_range(0.001_f64..1.0).powf(-0.8) as usize) {
+        for nth in 0..(4.0 * random.random_range(0.001_f64..1.0).powf(-0.8)) as usize {
             let (id, is_positive) = (format!("{user} {nth}"), random.random_bool(0.5));
             let number = random.random_range(0.1..0.4) + 0.5 * f64::from(is_positive == random.random_bool(skill));
             let prediction =
