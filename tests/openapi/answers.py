@@ -81,7 +81,13 @@ CHOSEN = {
     "list_dashboard_versions": {"id": made["save_dashboard"]["id"]},
     "find_line": {"address": address, "around": 2},
     "compare": {"query": '{service_name="web"}'},
-    "measure_quality": {"prediction": "info", "outcome": "info", "id": "user", "predicted": "variant", "label": "variant"},
+    "measure_quality": {
+        "prediction": "info",
+        "outcome": "info",
+        "id": "user",
+        "predicted": "variant",
+        "label": "variant",
+    },
     "judge_experiment": {"key": "", "exposure": "info", "unit": "user", "variant": "variant", "outcome": "took:>9ms"},
 }
 for name, (path, method, operation) in ALL.items():

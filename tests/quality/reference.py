@@ -1,7 +1,7 @@
 """Prints random predictions and outcomes, and their metrics by scikit-learn and Fairlearn, as JSON lines.
 
-A line is either a log line with its second, or the parameters of a question with the expected numbers of its answer. The tests
-read them from reference.jsonl. `make soak-quality` compares that file with this output.
+A line is either a log line with its second, or the parameters of a question with the expected numbers of its answer.
+The tests read them from reference.jsonl. `make soak-quality` compares that file with this output.
 """
 
 import json
