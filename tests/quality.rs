@@ -183,6 +183,29 @@ fn an_alert_fires_for_a_worse_version_and_a_blind_rule_is_not_normal() {
     assert!(rules[3]["lastError"].as_str().unwrap().contains("\"frad\""), "{rules}");
 }
 
+#[test]
+fn the_panel_of_the_manual_is_saved_and_exported_and_a_misspelt_one_is_refused() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let (file, url) = (mesh.directory().join("fraud.yaml"), mesh.client(0).url(""));
+    let apply = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        let (_, out, errors) = run_logmesh(&["dashboard", "apply", file.to_str().unwrap(), "--node", &url]);
+        out + &errors
+    };
+    let manual = include_str!("../deploy/manual/quality.md");
+    let example = manual.split("```").filter_map(|part| part.strip_prefix("yaml")).last().unwrap();
+    let exported = || run_logmesh(&["dashboard", "export", "Fraud", "--node", &url]).1;
+    for (said, expected) in [
+        (apply(example), "Fraud: created"),
+        (apply(&exported()), "Fraud: unchanged"),
+        (apply(&example.replace("min:", "mni:")), "quality: \"mni\" is no parameter"),
+        (apply(&example.replace("measure: auc", "measure: mae")), "has no metric \"mae\""),
+    ] {
+        assert!(said.contains(expected), "{said}");
+    }
+}
+
 /// Returns the lines of two versions. The old one is always right. The new one is wrong for half of the orders from `fr`, and
 /// a fifth of its orders has no outcome.
 fn orders() -> Vec<Value> {

@@ -38,6 +38,8 @@ enum Shape {
     Flag,
     Map,
     Maps,
+    /// Texts by their names.
+    Named,
 }
 
 impl Shape {
@@ -47,6 +49,7 @@ impl Shape {
             "x" | "y" | "w" | "h" | "top" => Self::Number,
             "shared" | "multiple" => Self::Flag,
             "panels" | "variables" | "more" => Self::Maps,
+            "quality" => Self::Named,
             _ => Self::Text,
         }
     }
@@ -57,11 +60,15 @@ fn typed(node: &Node, shape: Shape) -> Result<Json, Mistake> {
         let name = key.text().unwrap_or_default();
         let in_field =
             |Mistake { line, column, message }| Mistake { line, column, message: format!("{name}: {message}") };
-        Ok((name.to_owned(), typed(value, Shape::of(name)).map_err(in_field)?))
+        let inner = if matches!(shape, Shape::Named) { Shape::Text } else { Shape::of(name) };
+        Ok((name.to_owned(), typed(value, inner).map_err(in_field)?))
     };
     match (shape, &*node.value) {
-        (Shape::Map, Value::Map(entries)) => entries.iter().filter(|(_, value)| !value.is_null()).map(field).collect(),
+        (Shape::Map | Shape::Named, Value::Map(entries)) => {
+            entries.iter().filter(|(_, value)| !value.is_null()).map(field).collect()
+        }
         (Shape::Map, _) => Err(node.error("expected fields, such as name or title")),
+        (Shape::Named, _) => Err(node.error("expected fields, such as id or outcome")),
         (Shape::Maps, Value::List(items)) => items.iter().map(|item| typed(item, Shape::Map)).collect(),
         (Shape::Maps, _) => Err(node.error("expected a list")),
         (Shape::Texts, Value::List(items)) => items.iter().map(|item| typed(item, Shape::Text)).collect(),
