@@ -207,6 +207,11 @@ impl Sample {
         let path = path.replace("{address}", &self.address).replace(['{', '}', '*'], "");
         let query: String = form_urlencoded::byte_serialize(query.as_bytes()).collect();
         let (time, start, end) = (self.time, self.time - MINUTE, self.time + MINUTE);
+        // This route refuses the parameters of the others.
+        if path.ends_with("/quality") {
+            let fields = "task=number&id=n&predicted=n&label=n";
+            return format!("{path}?prediction={query}&outcome={query}&{fields}&start={start}&end={end}");
+        }
         let rest = format!("step=60&around=99&circle=1&baseline_start={}", start - MINUTE);
         format!(
             "{path}?query={query}&match={query}&exposure={query}&unit=n&variant=team&time={time}&start={start}&end={end}&{rest}"
