@@ -164,6 +164,22 @@ fn users_who_return_count_once_in_checks_baselines_and_alerts() {
 }
 
 #[test]
+fn a_rare_feature_that_is_rounded_to_zero_fails_and_a_member_number_is_an_id() {
+    let _turn = Weight::Light.turn();
+    let (mesh, now) = (Mesh::start(1, &[]), now_nanos() - 60_000_000_000);
+    let line = |at: u64| {
+        let (version, is_rare) = (at / 2_000, at < 2_000 && at.is_multiple_of(80));
+        let (delay, failed) = (if is_rare { 100 + at * 7 % 900 } else { 0 }, u8::from(is_rare));
+        json!([(now + at).to_string(), format!("v={version} member_no=m{} delay={delay} failed={failed}", at / 40)])
+    };
+    crate::experiments::push(&mesh.client(0), &Vec::from_iter((0..4_000).map(line)));
+    let canary = |rest| format!("compare {{app=\"shop\"}}|logfmt --by v --of 0,1 --check {rest}");
+    let said = check(&mesh, 0, &canary("--fields delay"), (5, "delay (besides 0) is in 0.0% of the lines"));
+    assert!(said.contains("member_no repeats"), "{said}");
+    check(&mesh, 0, &canary("--fields failed"), (0, "pass"));
+}
+
+#[test]
 fn a_baseline_survives_undo_restart_and_restore_but_not_the_erasure_of_its_texts() {
     let _turn = Weight::Light.turn();
     let (mut mesh, now) = (Mesh::start(1, &[("LOGMESH_COPIES", "1")]), now_nanos());

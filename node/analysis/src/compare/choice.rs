@@ -256,7 +256,7 @@ pub(super) fn last_word(field: &str) -> String {
 const ID_WORDS: &[&str] = &["id", "ids", "uid", "uuid", "guid", "traceparent", "seq", "timestamp"];
 const PEOPLE: &[&str] =
     &["user", "customer", "account", "visitor", "player", "patient", "member", "client", "session", "email"];
-const UNIT_ENDINGS: &[&str] = &["uuid", "guid", "uid", "id", "name", "key", "hash", "ip"];
+const UNIT_ENDINGS: &[&str] = &["uuid", "guid", "uid", "id", "name", "key", "hash", "ip", "no", "nr", "number"];
 const DEPLOYMENT_WORDS: &[&str] =
     &["version", "revision", "commit", "pod", "host", "hostname", "instance", "container", "pid", "thread", "filename"];
 const DEPLOYMENT_PREFIXES: &[&str] = &["k8s_", "kubernetes_", "telemetry_sdk_", "process_runtime_", "code_line"];

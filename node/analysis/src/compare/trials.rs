@@ -8,7 +8,7 @@ use super::findings::{FINDINGS_PER_FIELD_MAX, OCCURRENCES_MIN};
 use super::numbers::{EDGES, quantile, telling_percentile};
 use super::profile::{Histogram, Part, Shape, Unusual, bins, entry};
 use super::statistics::Criteria;
-use super::{Change, FieldSource, Finding, LINES_MIN, Measure};
+use super::{Change, FieldSource, Finding, LARGE, LINES_MIN, Measure};
 
 /// The tests of one field.
 pub(super) struct Trials<'a> {
@@ -51,7 +51,7 @@ impl<'a> Trials<'a> {
             Shape::Values { counts, rare_max } => all.add_values(cells, (counts, *rare_max), present),
         }
         if let Some(unusual) = &known.unusual {
-            all.add_unusual(cells, unusual);
+            all.add_unusual(cells, unusual, present);
         }
         if !all.is_unique && !are_booleans(cells, &known.shape) {
             let numeric = cells.iter().filter(|cell| cell.number.is_some()).count();
@@ -72,8 +72,11 @@ impl<'a> Trials<'a> {
     /// Returns the differences above the threshold, and the new or missing values below it. Chance explains neither.
     pub(super) fn judge(self, criteria: Criteria) -> [Vec<Finding>; 2] {
         let significant = Criteria { threshold: 0.0, ..criteria };
-        let mut found: Vec<_> =
-            self.trials.into_iter().filter_map(|it| Some((significant.judge(&it.bins)?, it))).collect();
+        let mut found: Vec<_> = self
+            .trials
+            .into_iter()
+            .filter_map(|it| Some((significant.judge(&it.bins)?.max(it.score_min()), it)))
+            .collect();
         found.sort_by(|(one, _), (other, _)| other.total_cmp(one));
         let (mut major, mut minor): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|(score, _)| *score > criteria.threshold);
@@ -128,13 +131,18 @@ impl<'a> Trials<'a> {
         }
     }
 
-    /// Adds the tests of the numbers besides the usual ones. Even a few of them can show a new scale.
-    fn add_unusual(&mut self, cells: &[Cell<'_>], Unusual { besides, histogram }: &Unusual) {
+    /// Adds the tests of the numbers besides the usual ones. Even a few of them can show a new scale, and so can
+    /// none, if a division has rounded them all to 0.
+    fn add_unusual(&mut self, cells: &[Cell<'_>], Unusual { besides, histogram }: &Unusual, present: [usize; 2]) {
         let (besides, first) = (Vec::from_iter(besides.iter().map(|usual| usual.0)), self.trials.len());
         let mut numbers = numbers_of(cells, histogram.unit);
+        let has_numbers = !numbers.is_empty();
         numbers.retain(|number| !besides.contains(number));
         if !numbers.is_empty() {
             self.add_histogram(numbers, histogram);
+        } else if has_numbers && histogram.range[0] != histogram.range[1] {
+            // A single other number is a flag, such as that of an error, and vanishes like any rare category.
+            self.add(Change::VanishedValue, Measure::Presence, [0, histogram.bins.iter().sum()], present);
         }
         for trial in &mut self.trials[first..] {
             (trial.is_fallback, trial.besides) = (true, besides.clone());
@@ -201,6 +209,13 @@ impl<'a> Trials<'a> {
         let (measure, measurements) = largest.expect("the last entry is that of the unknown values");
         let change = if measure == Measure::Unknown { Change::NewValue } else { Change::Shift };
         self.trials.push(Trial { change, measure, measurements, bins, is_fallback: true, besides: Vec::new() });
+    }
+}
+
+impl Trial {
+    /// Returns the least score. If all rare numbers are gone, that is a large change of these, however few lines had them.
+    fn score_min(&self) -> f64 {
+        if self.change == Change::VanishedValue && !self.besides.is_empty() { LARGE } else { 0.0 }
     }
 }
 
