@@ -78,6 +78,8 @@ fn the_command_passes_only_what_the_labels_prove() {
     push(&mesh.client(0), &orders());
     for (code, flags, expected) in [
         (0, "--min accuracy=0.6,auc=0.6 --min recall=50%", "Passes: all requirements are met."),
+        (0, "--min accuracy=0.6", "are met. This assumes independent predictions"),
+        (0, "--min accuracy=0.6 --unit order", "are met.\n"),
         (0, "--min accuracy=0.6", "Version old: 1,000 predictions, 0.00% without a label"),
         (0, "--min accuracy=0.6", "labels are missing unevenly, for 20.0% of \"new\" and 0.0% of \"old\""),
         (5, "--min accuracy=0.85", "Fails: accuracy of \"new\" is 0.7500 (0.7188 to 0.7788), and must be at least"),
@@ -126,6 +128,30 @@ fn the_command_passes_only_what_the_labels_prove() {
     }
     let misspelt = mesh.client(0).post(PATH, &[], format!("{}&mni=auc=1", orders_form()).as_bytes()).unwrap();
     assert!(misspelt.status == 400 && misspelt.text().contains("mni"), "{}", misspelt.text());
+}
+
+#[test]
+fn other_spellings_of_classes_and_lists_cause_no_wrong_verdict() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let text = |id: usize| {
+        let [risk, guess] = [["None", "Low", "High"], ["Low", "Low", "High"]].map(|classes| classes[id % 3]);
+        let (spam, [lower, other]) = (["Yes", "no"][id % 2], ["yes", "junk"].map(|word| [word, word, "no"][id % 3]));
+        let mixed = if id % 3 == 2 { spam } else { lower };
+        format!("id={id} risk={risk} guess={guess} spam={spam} mixed={mixed} other={other} list=(7,8) item=7")
+    };
+    push(&mesh.client(0), &Vec::from_iter((0..600).map(|id| line(0, &text(id)))));
+    let spam = "--label spam --positive Yes --max false_positive_rate=0.1";
+    for (code, flags, expected) in [
+        (6, "--predicted guess --label risk --min accuracy=0.9", "None and null are no class"),
+        (6, &format!("--predicted mixed {spam}"), "the positive class seems to have two spellings"),
+        (6, &format!("--predicted other {spam}"), "the positive class seems to have two spellings"),
+        (0, &format!("--predicted spam {spam}"), "Passes"),
+        (0, "--task ranking --predicted list --item item --min ndcg=0.9", "ndcg is 1.0000"),
+    ] {
+        let said = run(&mesh, code, &format!("--prediction app:shop --outcome app:shop --id id {flags} --check"));
+        assert!(said.contains(expected), "{flags}: {said}");
+    }
 }
 
 #[test]

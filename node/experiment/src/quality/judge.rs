@@ -69,11 +69,12 @@ pub(super) fn judge(
         return undecided(checks, INCOMPLETE);
     }
     let first = |verdict| checks.iter().find(|check| check.verdict == verdict).map(|check| check.text.clone());
+    let premise = if question.unit.is_some() { "" } else { INDEPENDENT };
     match (first(Verdict::Fail), first(Verdict::NotEnoughData)) {
-        (Some(text), _) => (checks, Verdict::Fail, format!("Fails: {text}.")),
+        (Some(text), _) => (checks, Verdict::Fail, format!("Fails: {text}.{premise}")),
         (None, Some(text)) => undecided(checks, &text),
         (None, None) if checks.is_empty() => undecided(checks, "there are no predictions"),
-        (None, None) => (checks, Verdict::Pass, "Passes: all requirements are met.".to_owned()),
+        (None, None) => (checks, Verdict::Pass, format!("Passes: all requirements are met.{premise}")),
     }
 }
 
@@ -154,4 +155,5 @@ fn lack_of_labels(question: &Question, row: &Row, least: u64) -> Option<String> 
 
 /// Minimum labels on which a metric must rest for any verdict. A guess.
 const LABELS_MIN: u64 = 30;
+const INDEPENDENT: &str = " This assumes independent predictions; if users return, name their field as the unit.";
 const INCOMPLETE: &str = "the answer is incomplete";

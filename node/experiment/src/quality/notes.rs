@@ -32,6 +32,8 @@ pub(super) struct Evidence<'a> {
     pub(super) conflicts: &'a [u64],
     /// For each class, the labelled predictions that predict it, that have it as their label, and that do both.
     pub(super) classes: &'a [[f64; 3]],
+    /// The names of the classes, with the positive one first.
+    pub(super) class_names: &'a [String],
     pub(super) read: &'a Read,
 }
 
@@ -99,7 +101,12 @@ impl Evidence<'_> {
         // A lost outcome shows as a missing label, unless that has a meaning.
         let share_max = if question.if_missing.is_some() { LEFT_OUT_MAX } else { 0.99 };
         let label = [&question.item, &question.label].into_iter().flatten().map(|field| format!("{field:?}"));
-        let label = format!("a usable value in {}", Vec::from_iter(label).join(" and "));
+        let mut label = format!("a usable value in {}", Vec::from_iter(label).join(" and "));
+        // Among words, `None` may be meant as a class. Leaving it out would hide all mistakes in that class.
+        let has_words = self.class_names.iter().any(|name| name.parse::<f64>().is_err());
+        if has_words {
+            label.push_str("; None and null are no class, so rename such a class, or narrow the query");
+        }
         let is_unmatched =
             read.labels.usable > 0 && total(|it| it.all.predictions) > 0 && total(|it| it.all.labelled) == 0;
         let unmatched =
@@ -111,7 +118,7 @@ impl Evidence<'_> {
                 ("outcomes", &format!("an id in {:?}", question.outcome_id)),
                 share_max,
             ),
-            left_out("no_label", read.labels, ("outcomes", &label), share_max),
+            left_out("no_label", read.labels, ("outcomes", &label), if has_words { LEFT_OUT_MAX } else { share_max }),
             is_unmatched.then(|| note("unmatched", &unmatched, true)),
         ];
         all.into_iter().flatten().collect()
@@ -146,6 +153,12 @@ impl Evidence<'_> {
                 true,
             ),
             (
+                possible.is_binary && self.has_misspelt_positives(),
+                "other_spelling",
+                "the positive class seems to have two spellings; predictions and labels must spell it alike",
+                true,
+            ),
+            (
                 is_class && !possible.is_binary && has_score,
                 "no_positive_class",
                 "the score is not used, because the classes are not 0 and 1; name the positive class",
@@ -171,6 +184,15 @@ impl Evidence<'_> {
             ),
         ];
         signs.into_iter().find(|(applies, ..)| *applies).map(|(_, kind, text, prevents)| note(kind, text, prevents))
+    }
+
+    /// Returns whether another class is a word that differs from the positive one only in case, or is predicted in its place
+    /// and is never a label. It would count as negative, and hide the false positives.
+    fn has_misspelt_positives(&self) -> bool {
+        let Some((positive, others)) = self.class_names.split_first() else { return false };
+        let is_predicted = self.classes.first().is_some_and(|counts| counts[0] > 0.0);
+        others.iter().any(|name| name.len() > 1 && name.eq_ignore_ascii_case(positive))
+            || (!is_predicted && self.classes.iter().any(|counts| counts[0] > 0.0 && counts[1] == 0.0))
     }
 
     /// Warns if versions differ in their shares of labels by more than chance.

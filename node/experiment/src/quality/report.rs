@@ -9,7 +9,7 @@ use super::judge::{Check, judge};
 use super::metric::METRICS;
 use super::notes::{Evidence, Note, notes};
 use super::question::{Question, Task};
-use super::scan::{GROUPS, Plan, Read, VERSIONS};
+use super::scan::{CLASSES, GROUPS, Plan, Read, VERSIONS};
 use super::scores::Curve;
 use super::tally::{BINS, Cell, Mean, Tally, VERSION_CELLS};
 use crate::{GROUPS_MAX, Verdict};
@@ -116,9 +116,8 @@ impl Report {
         let groups = if question.by.is_some() { &names[GROUPS][..] } else { &[] };
         let versions = names[VERSIONS].iter().enumerate().map(|(at, name)| rows.version(at, name, groups));
         let mut versions = Vec::from_iter(versions);
-        let classes = &all.classes[..];
-        let notes =
-            notes(&Evidence { question, possible, versions: &versions, conflicts: &tally.conflicts, classes, read });
+        let (classes, class_names, conflicts) = (&all.classes[..], &names[CLASSES][..], &tally.conflicts[..]);
+        let notes = notes(&Evidence { question, possible, versions: &versions, conflicts, classes, class_names, read });
         versions.sort_by(|one, other| one.all.name.cmp(&other.all.name));
         let (checks, verdict, summary) = judge(question, &versions, &notes, is_complete);
         Self {

@@ -101,10 +101,9 @@ fn number_of(entry: &FieldEntry<'_, KEYS>) -> f64 {
     }
 }
 
-/// Returns the items of a JSON array, of a list as Python prints it, or of a text with commas, each spelled as an id.
+/// Returns the items of a JSON array, of a list or tuple as Python prints it, or of a text with commas, each spelled as an id.
 fn items(list: &[u8]) -> impl Iterator<Item = Cow<'_, [u8]>> {
-    let list = list.trim_ascii();
-    let list = list.strip_prefix(b"[").and_then(|list| list.strip_suffix(b"]")).unwrap_or(list);
+    let ([b'[', list @ .., b']'] | [b'(', list @ .., b')'] | list) = list.trim_ascii();
     let (mut is_quoted, mut is_escaped) = (false, false);
     let parts = list.split(move |byte| {
         is_quoted ^= *byte == b'"' && !is_escaped;
