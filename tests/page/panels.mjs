@@ -42,9 +42,11 @@ await run(async open => {
   report("twelve panels that fill the cache, goal 2000", [await draw()], "ms", ms => ms <= 2000);
   report("twelve panels, opened again", await repeated(draw), "ms");
   const arriving = generate("--rate", `${Math.ceil(1000 / nodes.length)}lines`, "--duration", `${ARRIVING}s`);
+  // The search for the button would take the browser's time during the refresh.
+  const { x, y, width, height } = await page.getByRole("button", { name: "Refresh now" }).boundingBox();
   const refresh = async () => {
     await page.waitForTimeout(PAUSE);
-    await page.getByRole("button", { name: "Refresh now" }).click();
+    await page.mouse.click(x + width / 2, y + height / 2);
     return painted(page);
   };
   report("a refresh while 1000 lines a second arrive, goal 500", await repeated(refresh), "ms", ms => ms <= 500);

@@ -24,6 +24,9 @@ impl Distribution {
 
     /// Combines equal samples and sorts them.
     pub(crate) fn settle(&mut self) {
+        if self.recent.is_empty() && self.counted.is_sorted_by(ascends) {
+            return;
+        }
         // Integers sort faster than values that each comparison must convert.
         let mut ranks: Vec<i64> = std::mem::take(&mut self.recent).into_iter().map(rank).collect();
         if ranks.len() >= MANY_SAMPLES {
@@ -71,6 +74,33 @@ impl Distribution {
     /// [`Distribution::settle`] first.
     pub(crate) fn counts(&self) -> &[(f64, u64)] {
         &self.counted
+    }
+
+    /// Returns a function that finds a sample by the number of smaller ones, or NaN. The sorted parts that the nodes have sent
+    /// are searched side by side, because merging long ones takes far longer.
+    pub(crate) fn finder(&mut self) -> impl Fn(u64) -> f64 {
+        if !self.recent.is_empty() || self.counted.chunk_by(ascends).count() * MANY_SAMPLES > self.counted.len() {
+            self.settle();
+        }
+        let parts = Vec::from_iter(self.counted.chunk_by(ascends).map(|part| {
+            let mut sum = 0_u64;
+            let sums = part.iter().map(|(_, count)| {
+                sum = sum.saturating_add(*count);
+                sum
+            });
+            (part, Vec::from_iter(sums))
+        }));
+        move |before| {
+            let up_to = |value: f64| {
+                let counts = parts.iter().filter_map(|(part, sums)| {
+                    Some(sums[part.partition_point(|(other, _)| rank(*other) <= rank(value)).checked_sub(1)?])
+                });
+                counts.fold(0, u64::saturating_add)
+            };
+            let firsts =
+                parts.iter().filter_map(|(part, _)| part.get(part.partition_point(|it| up_to(it.0) <= before)));
+            firsts.map(|(value, _)| *value).min_by_key(|value| rank(*value)).unwrap_or(f64::NAN)
+        }
     }
 
     /// Returns the samples in no particular order, unless some were combined.
@@ -137,6 +167,11 @@ fn take_frequent(ranks: &mut Vec<i64>) -> Vec<(i64, u64)> {
     slots
 }
 
+#[inline]
+fn ascends(one: &(f64, u64), next: &(f64, u64)) -> bool {
+    rank(one.0) < rank(next.0)
+}
+
 /// Returns a number with the same order as the value. NaN comes first, and −0 before +0.
 #[inline]
 pub(crate) fn rank(value: f64) -> i64 {
@@ -182,6 +217,25 @@ mod tests {
             }
             let found = distribution.counts().iter().map(|(value, count)| (rank(*value), *count));
             assert!(found.eq(wanted), "{distinct} values");
+        }
+    }
+
+    #[test]
+    fn samples_are_found_in_long_parts_without_merging_them() {
+        for (len, is_merged) in [(9, true), (15_000, false)] {
+            let (mut all, mut samples) = (Distribution::default(), Vec::new());
+            for step in [2, 3, 7] {
+                let values =
+                    Vec::from_iter((0..len).map(|at| f64::from(at * 2 / 3 * step - 5)).chain([f64::NAN, -0.0]));
+                let mut part = Distribution::from(values.clone());
+                part.settle();
+                all.merge(part);
+                samples.extend(values.into_iter().map(rank));
+            }
+            samples.sort_unstable();
+            let found = Vec::from_iter((0..samples.len() as u64).map(all.finder()).map(rank));
+            assert!(found == samples, "{len} samples in each part");
+            assert_eq!(all.counted.is_sorted_by(ascends), is_merged);
         }
     }
 }

@@ -29,14 +29,17 @@ impl QueryService {
             Experiment { design: Design::default(), range, sources: vec![exposures(range)?], has_groups: false };
         let found = timeout(TIME_MAX, self.experiment(scope, experiment)).await.ok().and_then(Result::ok);
         let (start, advice) = (rfc3339(range.start), "begin the range (--from) with the experiment");
-        let (kind, count, text) = match found.map(|found| found.result.units + found.result.mixed_units) {
-            Some(0) => return None,
-            Some(units) => {
+        let found = found.map(|found| (found.result.units + found.result.mixed_units, found.completeness.has_gap()));
+        let (kind, count, text) = match found {
+            Some((0, false)) => return None,
+            Some((units @ 1.., _)) => {
                 let counted = format!("{} unit{}", human_count(units), if units == 1 { "" } else { "s" });
                 let text = format!("exposures of {counted} precede the time range, counted back to {start}; {advice}");
                 ("earlier_exposures", units, text)
             }
-            None => ("unknown_start", 0, format!("it is unknown whether exposures precede the time range; {advice}")),
+            Some((0, true)) | None => {
+                ("unknown_start", 0, format!("it is unknown whether exposures precede the time range; {advice}"))
+            }
         };
         Some(Note { kind: kind.to_owned(), count, text })
     }

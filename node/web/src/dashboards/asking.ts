@@ -39,11 +39,12 @@ export const identityOf = (content: Content): string =>
       .sort(),
   );
 
-/** Returns the last outcome of a panel, and whether it belongs to another frame or content. */
+/** Returns the last outcome of a panel, whether it belongs to another frame or content, and whether it only lacks a refresh. */
 export function useOutcome(content: Content, frame: Frame, isCounted: boolean) {
   const [attempt, setAttempt] = useState(0);
-  const key = JSON.stringify([identityOf(content), frame, attempt]);
-  const [state, setState] = useState<{ key: string; outcome?: Outcome }>({ key: "" });
+  const question = JSON.stringify([identityOf(content), frame.span, frame.choices, attempt]);
+  const key = JSON.stringify([question, frame]);
+  const [state, setState] = useState<{ key: string; question?: string; outcome?: Outcome }>({ key: "" });
   useLayoutEffect(() => {
     const running = new AbortController();
     const report = (outcome?: Outcome | null) => {
@@ -53,7 +54,7 @@ export function useOutcome(content: Content, frame: Frame, isCounted: boolean) {
     report(null);
     inTurn(() => outcomeOf(content, frame, running.signal)).then(outcome => {
       if (running.signal.aborted) return;
-      setState({ key, outcome });
+      setState({ key, question, outcome });
       report(outcome);
     });
     return () => {
@@ -61,7 +62,8 @@ export function useOutcome(content: Content, frame: Frame, isCounted: boolean) {
       report();
     };
   }, [key]);
-  return { outcome: state.outcome, isOld: state.key !== key, retry: () => setAttempt(attempt + 1) };
+  const [isOld, isRefresh] = [state.key !== key, state.question === question];
+  return { outcome: state.outcome, isOld, isRefresh, retry: () => setAttempt(attempt + 1) };
 }
 
 async function outcomeOf(content: Content, frame: Frame, signal: AbortSignal): Promise<Outcome> {

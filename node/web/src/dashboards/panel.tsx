@@ -45,12 +45,14 @@ export function PanelView(props: PanelProps): VNode {
 
 /** Milliseconds for which nothing shows that a panel is loading. */
 export const QUIET = 200;
+/** The same for a refresh, so that panels do not flicker each time. */
+const QUIET_REFRESH = 1000;
 
 function Answered({ content, frame, shared, isPreview, grip, menu }: PanelProps): VNode {
-  const { outcome, isOld, retry } = useOutcome(content, frame, !isPreview);
+  const { outcome, isOld, isRefresh, retry } = useOutcome(content, frame, !isPreview);
   const isWaiting = useDelay(
-    useMemo(() => (isOld ? performance.now() : 0), [isOld]),
-    QUIET,
+    useMemo(() => (isOld ? performance.now() : 0), [isOld, isRefresh]),
+    isRefresh ? QUIET_REFRESH : QUIET,
   );
   const title = titleOf(content, frame);
   const { answer, error } = outcome ?? {};

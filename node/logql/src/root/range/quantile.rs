@@ -33,17 +33,11 @@ impl Window for SinglePanes {
     }
 }
 
-/// Returns a quantile of a pane. Sorts its samples only if equal ones were combined.
+/// Returns a quantile of a pane, if possible without sorting its samples.
 fn select(pane: &mut Summary, quantile: f64) -> Option<f64> {
     let Summary::Distribution(distribution) = pane else { return None };
     let (Some(samples), mut skipped) = (distribution.unsettled(), 0) else {
-        distribution.settle();
-        let nth = |mut before: u64| {
-            let mut counts = distribution.counts().iter();
-            let found = counts.find(|(_, count)| before.checked_sub(*count).inspect(|rest| before = *rest).is_none());
-            found.map_or(f64::NAN, |(value, _)| *value)
-        };
-        return Some(interpolate(quantile, distribution.sample_count(), nth));
+        return Some(interpolate(quantile, distribution.sample_count(), distribution.finder()));
     };
     Some(interpolate(quantile, samples.len() as u64, |at| {
         let from = std::mem::replace(&mut skipped, at as usize);
