@@ -138,7 +138,8 @@ fn other_spellings_of_classes_and_lists_cause_no_wrong_verdict() {
         let [risk, guess] = [["None", "Low", "High"], ["Low", "Low", "High"]].map(|classes| classes[id % 3]);
         let (spam, [lower, other]) = (["Yes", "no"][id % 2], ["yes", "junk"].map(|word| [word, word, "no"][id % 3]));
         let mixed = if id % 3 == 2 { spam } else { lower };
-        format!("id={id} risk={risk} guess={guess} spam={spam} mixed={mixed} other={other} list=(7,8) item=7")
+        let more = format!("right={spam} list=(7,8) item=7 {}", ["team=a", "", ""][id % 3]);
+        format!("id={id} risk={risk} guess={guess} spam={spam} mixed={mixed} other={other} {more}")
     };
     push(&mesh.client(0), &Vec::from_iter((0..600).map(|id| line(0, &text(id)))));
     let spam = "--label spam --positive Yes --max false_positive_rate=0.1";
@@ -146,7 +147,9 @@ fn other_spellings_of_classes_and_lists_cause_no_wrong_verdict() {
         (6, "--predicted guess --label risk --min accuracy=0.9", "None and null are no class"),
         (6, &format!("--predicted mixed {spam}"), "the positive class seems to have two spellings"),
         (6, &format!("--predicted other {spam}"), "the positive class seems to have two spellings"),
-        (0, &format!("--predicted spam {spam}"), "Passes"),
+        (0, &format!("--predicted right {spam}"), "Passes"),
+        (6, &format!("--predicted spam {spam}"), "predictions are their own labels"),
+        (6, &format!("--predicted right {spam} --by team"), "66.7% of the predictions lack a group"),
         (0, "--task ranking --predicted list --item item --min ndcg=0.9", "ndcg is 1.0000"),
     ] {
         let said = run(&mesh, code, &format!("--prediction app:shop --outcome app:shop --id id {flags} --check"));

@@ -75,8 +75,6 @@ impl Evidence<'_> {
             percent(read.units),
             within("a unit", &question.unit)
         );
-        let mut groups = self.versions.iter().flat_map(|version| &version.groups).peekable();
-        let lacks_groups = groups.peek().is_some() && groups.all(|group| group.name.is_empty());
         let all = [
             left_out("no_id", read.ids, ("predictions", &format!("an id in {:?}", question.id)), LEFT_OUT_MAX),
             left_out(
@@ -86,10 +84,22 @@ impl Evidence<'_> {
                 LEFT_OUT_MAX,
             ),
             (read.units.left_out > 0).then(|| note("no_unit", &no_unit, read.units.left_out > read.units.usable)),
-            lacks_groups
-                .then(|| note("no_group", &format!("no prediction has {}", within("a group", &question.by)), true)),
+            self.without_group(&within("a group", &question.by)),
         ];
         all.into_iter().flatten().chain(of_versions).collect()
+    }
+
+    /// Warns of predictions that have no part in the gaps, because they lack the `group`.
+    fn without_group(&self, group: &str) -> Option<Note> {
+        let rows = self.versions.iter().flat_map(|version| &version.groups);
+        let count =
+            |is_empty| rows.clone().filter(|row| row.name.is_empty() == is_empty).map(|row| row.predictions).sum();
+        let lines = Lines { usable: count(false), left_out: count(true) };
+        let text = match lines.usable {
+            0 => format!("no prediction has {group}"),
+            _ => format!("{} of the predictions lack {group}, and have no part in the gaps", percent(lines)),
+        };
+        (lines.left_out > 0).then(|| note("no_group", &text, lines.left_out > lines.usable))
     }
 
     fn of_outcomes(&self) -> Vec<Note> {
@@ -132,7 +142,15 @@ impl Evidence<'_> {
         let has_positives = classes.first().is_some_and(|counts| counts[1] > 0.0);
         let is_disjoint = question.predicted.is_some() && classes.iter().all(|counts| counts[0] * counts[1] == 0.0);
         let mut gains = self.versions.iter().filter_map(|version| version.all.metrics.get("ndcg"));
+        let has_one_field =
+            question.label.is_some() && [&question.predicted, &question.score].contains(&&question.label);
         let signs = [
+            (
+                has_one_field && self.read.shares_lines,
+                "own_labels",
+                "predictions are their own labels; narrow the query for the outcomes, so that it finds no predictions",
+                true,
+            ),
             (
                 possible.task == Task::Ranking && gains.all(|it| it.value == 0.0),
                 "no_hits",

@@ -1,6 +1,7 @@
 //! Collects the predictions and outcomes of one scan in shards, and counts the lines that it must leave out.
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
@@ -44,6 +45,8 @@ pub struct Scan {
     plan: Plan,
     names: CaseNames,
     shards: Partition<Cases>,
+    /// The least hash of the id and the time of a prediction. It chooses one at random, which the outcomes are compared with.
+    sample: AtomicU64,
 }
 
 /// Adds lines to a [`Scan`], in batches.
@@ -91,6 +94,8 @@ pub struct Read {
     pub(super) outcome_ids: Lines,
     /// Those with an id, by whether they have a label.
     pub(super) labels: Lines,
+    /// Whether a random prediction has an outcome at its own time, which is probably the same line.
+    pub(super) shares_lines: bool,
 }
 
 impl Plan {
@@ -130,7 +135,7 @@ impl Scan {
     /// all lines.
     pub fn new(plan: Plan, names: &[Vec<String>; 3], first: usize, joins: bool) -> Result<Self, JoinError> {
         let shards = Partition::new(first, |shard| Cases::new(plan.task, shard, joins), Cases::size_bytes);
-        let scan = Self { plan, names: case_names(), shards };
+        let scan = Self { plan, names: case_names(), shards, sample: u64::MAX.into() };
         scan.names.adopt(names).map(|_| scan)
     }
 
@@ -202,6 +207,7 @@ impl Recorder<'_> {
         };
         self.read.labels.count(!label.is_nan());
         if !label.is_nan() {
+            self.read.shares_lines |= id ^ time.cast_unsigned() == self.scan.sample.load(Ordering::Relaxed);
             self.outcomes.push(&self.scan.shards, id, Outcome { id, item, time, label }, Cases::add_outcomes);
         }
         Ok(())
@@ -235,7 +241,11 @@ impl Recorder<'_> {
         let fold = if plan.has_unit { XxHash3_64::oneshot(prediction.unit.unwrap_or(id)) % FOLDS as u64 } else { 0 };
         let step = plan.steps.and_then(|[first, step]| prediction.time.saturating_sub(first).checked_div(step));
         let (group, step) = (self.numbers.of(GROUPS, prediction.group)?, step.unwrap_or(0) as u8);
-        Ok(Some(Case { id: self.hash(id), value: 0, version, group, class: 0, step, fold: fold as u8 }))
+        let id = self.hash(id);
+        if id ^ prediction.time.cast_unsigned() < self.scan.sample.load(Ordering::Relaxed) {
+            self.scan.sample.fetch_min(id ^ prediction.time.cast_unsigned(), Ordering::Relaxed);
+        }
+        Ok(Some(Case { id, value: 0, version, group, class: 0, step, fold: fold as u8 }))
     }
 
     #[inline]
@@ -259,6 +269,7 @@ impl Read {
         self.units.add(other.units);
         self.outcome_ids.add(other.outcome_ids);
         self.labels.add(other.labels);
+        self.shares_lines |= other.shares_lines;
         numbers.into_iter().zip(other.values).for_each(|(number, lines)| self.values[usize::from(number)].add(lines));
     }
 
