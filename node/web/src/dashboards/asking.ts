@@ -19,6 +19,8 @@ export interface Outcome {
   gaps: string[];
   /** Whether the last seconds of forwarders may be on the way. */
   isRecent?: boolean;
+  /** When its refresh began. The outcome is still shown for a moment during the next one. */
+  asked: number;
 }
 
 /** The outcome of each panel on the page; none while it waits for one. */
@@ -67,15 +69,17 @@ export function useOutcome(content: Content, frame: Frame, isCounted: boolean) {
 }
 
 async function outcomeOf(content: Content, frame: Frame, signal: AbortSignal): Promise<Outcome> {
+  const { asked } = frame;
   for (let failures = 0; ; failures++) {
     const said: Completeness[] = [];
     try {
       signal.throwIfAborted();
       const answer = await askPanel({ content, frame, signal, note: reply => said.push(reply) });
       const isRecent = said.some(({ forwarders }) => forwarders === "recent");
-      return { answer, gaps: [...new Set(said.flatMap(gapsOf))], isRecent };
+      return { answer, gaps: [...new Set(said.flatMap(gapsOf))], isRecent, asked };
     } catch (error) {
-      if (!hasStatus(error, 429) || failures >= PAUSES.length) return { error: (error as Error).message, gaps: [] };
+      if (!hasStatus(error, 429) || failures >= PAUSES.length)
+        return { error: (error as Error).message, gaps: [], asked };
       await new Promise(done => setTimeout(done, PAUSES[failures]));
     }
   }

@@ -67,7 +67,7 @@ function Answered({ content, frame, shared, isPreview, grip, menu }: PanelProps)
           {search && !isPreview ? <Link to={search}>{title}</Link> : title}
         </h2>
         <span class="remark">{answer?.note}</span>
-        <State outcome={isWaiting ? undefined : outcome} isWaiting={isWaiting} frame={frame} />
+        <State outcome={isWaiting ? undefined : outcome} isWaiting={isWaiting} />
         {menu}
       </header>
       {answer && <Unmatched query={answer.query} isCertain />}
@@ -95,7 +95,7 @@ function searchIfValid(content: Content, frame: Frame): Place | null {
   }
 }
 
-function State({ outcome, isWaiting, frame }: { outcome?: Outcome; isWaiting: boolean; frame: Frame }): VNode | null {
+function State({ outcome, isWaiting }: { outcome?: Outcome; isWaiting: boolean }): VNode | null {
   if (!outcome) return isWaiting ? <span class="state busy">Loading…</span> : null;
   if (outcome.error) return <span class="state bad">Failed</span>;
   const { gaps } = outcome;
@@ -104,7 +104,7 @@ function State({ outcome, isWaiting, frame }: { outcome?: Outcome; isWaiting: bo
       Incomplete
     </span>
   ) : (
-    <span class="state whole" title={`Complete as of ${moment(frame.asked)}`}>
+    <span class="state whole" title={`Complete as of ${moment(outcome.asked)}`}>
       <span>Complete</span>
     </span>
   );
