@@ -127,7 +127,7 @@ fn flipped_bytes_in_sealed_blocks_are_repaired() {
     let mut mesh = Mesh::start(3, SEAL_SOON);
     let format = mesh.nodes[2].plan.data.join("store/FORMAT");
     eventually(SHORT_TIMEOUT, "a new mesh uses the latest disk format", || {
-        (fs::read_to_string(&format).unwrap() == "logmesh store 6\n").then_some(())
+        (fs::read_to_string(&format).unwrap() == "logmesh store 7\n").then_some(())
     });
     let all = push_to_all(&mesh);
     mesh.wait_converged(LONG_TIMEOUT);

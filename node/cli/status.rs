@@ -75,8 +75,12 @@ pub(super) fn leaving_progress(mesh: &Mesh) -> String {
     let away = Vec::from_iter(mesh.remaining().filter(|member| member.state == MemberState::Away && member.weight > 0));
     let names = Vec::from_iter(away.iter().map(|member| called(member))).join(", ");
     if away.is_empty() {
-        let owed = mesh.remaining().map(|member| member.owed_batches).sum();
-        return format!("copying data to the other nodes; {} batches remain", human_count(owed));
+        let owed: u64 = mesh.remaining().map(|member| member.owed_batches).sum();
+        let left = human_count(owed.max(mesh.balance.unconfirmed_batches));
+        return format!(
+            "copying data to the other nodes; {left} batches remain{}",
+            time_left(mesh.balance.remaining_seconds)
+        );
     }
     if blocking_leave(mesh).is_empty() {
         return format!("copying data to the other nodes; {names} is away, and is skipped after mesh.standin_after");
@@ -86,6 +90,12 @@ pub(super) fn leaving_progress(mesh: &Mesh) -> String {
         "waiting for {names}, which should have copies but is away: start it again, or run `logmesh forget {argument}` if its \
          disk is lost"
     )
+}
+
+/// Returns the end of a sentence about work in progress.
+fn time_left(seconds: Option<u64>) -> String {
+    let time = seconds.map(|seconds| human_duration(Duration::from_secs(seconds.max(1))));
+    time.map(|time| format!(", for about {time} more")).unwrap_or_default()
 }
 
 /// Returns the absent members that can keep this node from leaving. It skips one if two other holders remain.
@@ -122,6 +132,10 @@ fn show_mesh(mesh: &Mesh, paint: Paint) -> String {
     text.push_str(&format!("\nsegments  {}{batches}, {under}\n", human_count(count)));
     text.extend(mesh.restricted.then_some("volume    hidden or shown as 0, because this token cannot read all logs\n"));
     text.push_str(&format!("repair    {}\n", show_repair(&mesh.repair, paint)));
+    text.push_str(&match mesh.repair.oldest_check_seconds_ago {
+        Some(ago) => format!("scrub     oldest check {} ago\n", human_duration(Duration::from_secs(ago.max(1)))),
+        None => "scrub     oldest check unknown until a first pass over all data has ended\n".to_owned(),
+    });
     text.push_str(&balance::show(mesh));
     text.extend(mesh.archive.iter().map(archive::show));
     text.extend(mesh.forwarders.iter().map(forwarders::show));
@@ -247,6 +261,7 @@ b     zzzzzzzz  live   -      r1    1       127.0.0.1:7947  0.2.0    writable  n
 
 segments  1 with 2 batches, all in full copies (2 wanted)
 repair    1 rounds, 1 in sync, last 2.0s ago; 1 batches received (1 B); nothing damaged
+scrub     oldest check unknown until a first pass over all data has ended
 ";
         assert_eq!(shown, expected);
     }

@@ -139,7 +139,7 @@ fn start(at: usize, held: BTreeMap<SegmentId, SeqSet>) -> Node {
         segment: *id,
         held: held.clone(),
         extents: Vec::new(),
-        tail_raw_bytes: 0,
+        summary: None,
     });
     let found = Recovered { segments: segments.collect(), ..Recovered::default() };
     let mut replica = Replica::new(node(at), boot(9), config, found, at as u64);

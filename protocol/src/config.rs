@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::message::{SEGMENTS_MAX, WINDOWS_MAX};
 use crate::version::Versions;
 
 /// The settings that a [`Replica`](crate::replica::Replica) gets at its start.
@@ -21,6 +22,7 @@ pub struct Config {
     /// Average time between two regular repair rounds.
     pub repair_interval: Duration,
     /// Maximum bytes per second that this node sends for repair. New batches are sent to holders without this limit.
+    /// With [`REPAIR_UNLIMITED`], repair slows down only while the node is [crowded](crate::replica::Input::Crowded).
     pub repair_bytes_per_second: u64,
     /// Repair ignores batches younger than this, because they may still be in flight.
     pub repair_grace: Duration,
@@ -75,8 +77,31 @@ pub struct Config {
     pub weight: u8,
     /// Enabled mechanisms. Only the simulator disables any.
     pub mechanisms: Mechanisms,
+    /// How much a node asks of its peers at a time. Only the simulator changes this.
+    pub pages: Pages,
     /// The message versions that this node speaks. Only the simulator changes them.
     pub versions: Versions,
+}
+
+/// The largest [`Config::repair_bytes_per_second`], and its default.
+pub const REPAIR_UNLIMITED: u64 = 1 << 40;
+
+/// How much a node asks of its peers at a time. With small pages, a few segments reach the limits that thousands reach in
+/// production.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pages {
+    /// Segments in one message, in one step of a small handover, and on their way from peers.
+    pub segments: usize,
+    /// Windows that one repair round compares.
+    pub windows: usize,
+    /// Missing batches that wait until they are requested. Later rounds find the others again.
+    pub queued_batches: u64,
+}
+
+impl Default for Pages {
+    fn default() -> Self {
+        Self { segments: SEGMENTS_MAX, windows: WINDOWS_MAX, queued_batches: 1 << 20 }
+    }
 }
 
 /// Mechanisms that replicate data. If one of them is broken, another can hide the fault. Therefore the simulator
@@ -120,8 +145,7 @@ impl Default for Config {
             depart_after: Duration::from_secs(86_400),
             ack_timeout: Duration::from_millis(250),
             repair_interval: Duration::from_secs(10),
-            // A guess: a tenth of a gigabit link.
-            repair_bytes_per_second: 12 << 20,
+            repair_bytes_per_second: REPAIR_UNLIMITED,
             // A guess: eight times ack_timeout.
             repair_grace: Duration::from_secs(2),
             // The bandwidth-delay product of 1 Gbit/s and 64 ms.
@@ -151,6 +175,7 @@ impl Default for Config {
             after_leave: AfterLeave::Resume,
             weight: 1,
             mechanisms: Mechanisms::default(),
+            pages: Pages::default(),
             versions: Versions::PRESENT,
         }
     }

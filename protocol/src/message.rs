@@ -187,6 +187,12 @@ pub enum Message {
         /// Whether the receiver should also answer with its own digests.
         asks: bool,
     },
+    /// Accompanies a comparison that has found differences, so that the receiver can tell how much it lacks. Exists since
+    /// version 7.
+    Volume {
+        /// Number of the sender's batches in the segments that both should hold.
+        batches: u64,
+    },
 }
 
 /// One level of a comparison. Describes the sender's batches in the segments that both nodes should have.
@@ -301,7 +307,9 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
 /// Tells whether `version` has this message. All versions encode their common messages in the same way.
 fn is_in(version: u8, message: &Message) -> bool {
     let is_policy = matches!(message, Message::Policies { .. } | Message::PolicyDigests { .. });
-    (version >= 4 || !matches!(message, Message::Unavailable { .. })) && (version >= 5 || !is_policy)
+    (version >= 4 || !matches!(message, Message::Unavailable { .. }))
+        && (version >= 5 || !is_policy)
+        && (version >= 7 || !matches!(message, Message::Volume { .. }))
 }
 
 /// Maximum segments in one `Ask`, `Have`, `Confirm` or `Want`. Further segments follow in the next message.

@@ -164,11 +164,13 @@ pub enum Bug {
     DamagedCopyConfirmed,
     /// Accepts the finished parts of a moved scan together with the result of that scan.
     MovedPartKept,
+    /// Asks each holder to confirm one page of segments per tick, always beginning with the oldest.
+    OldestAskedFirst,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 79] = [
+    pub const ALL: [Bug; 80] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -248,6 +250,7 @@ impl Bug {
         Bug::RollbackVouched,
         Bug::DamagedCopyConfirmed,
         Bug::MovedPartKept,
+        Bug::OldestAskedFirst,
     ];
 }
 

@@ -18,6 +18,7 @@ use self::disk::Disk;
 use self::erasures::Erasures;
 use self::expiry::Expiry;
 use self::fetch::Fetches;
+use self::handover::Handover;
 use self::journal::Journal;
 use self::members::{Absences, Members};
 use self::missing::Missing;
@@ -26,6 +27,7 @@ use self::persistence::Persistence;
 use self::policies::Policies;
 use self::push::Push;
 use self::receive::Receiving;
+use self::refill::Refill;
 use self::repair::Rounds;
 use self::requests::Requests;
 use self::saved::Saved;
@@ -93,8 +95,10 @@ mod parts;
 mod peer_map;
 mod persistence;
 mod policies;
+mod progress;
 mod push;
 mod receive;
+mod refill;
 mod repair;
 mod requests;
 mod saved;
@@ -110,6 +114,7 @@ mod state;
 mod status;
 mod stop;
 mod sure_time;
+mod totals;
 
 pub use self::confirmations::confirmation_key;
 pub use self::expiry::{ClockStatus, RetentionStatus, ShorterRetention, confirmed_clock};
@@ -123,7 +128,9 @@ pub use self::on_balance::{BalanceStatus, Fill};
 pub use self::on_classes::{ClassError, ClassStatus, Excess, PendingTerms};
 pub use self::on_erasures::{ErasureError, Remains, RequestStage, RequestStatus};
 pub use self::policies::Durability;
-pub use self::status::{MemberStatus, OwnSegment, RepairStatus, SegmentStatus};
+pub use self::progress::Remaining;
+pub use self::scrub::ScrubStatus;
+pub use self::status::{MemberStatus, OwnSegment, RepairStatus, SegmentStatus, SegmentTotals};
 pub use crate::member::MemberState;
 
 /// The state machine of one node.
@@ -136,6 +143,8 @@ pub struct Replica {
     push: Push,
     receiving: Receiving,
     fetches: Fetches,
+    refill: Refill,
+    handover: Handover,
     missing: Missing,
     serving: Serving,
     rounds: Rounds,
@@ -177,11 +186,13 @@ impl Replica {
             push: Push::default(),
             receiving: Receiving::default(),
             fetches: Fetches::default(),
+            refill: Refill::default(),
+            handover: Handover::default(),
             missing: Missing::default(),
             serving: Serving::default(),
             rounds: Rounds::default(),
             seals: Seals::default(),
-            scrub: Scrub::default(),
+            scrub: Scrub::recovered(&found.scrub),
             deletions: Deletions::recovered(&found.deletions, found.has_lost_deletions),
             erasures: Erasures::default(),
             requests: Requests::recovered(&found.requests),
@@ -225,6 +236,7 @@ impl Replica {
             Input::Dropped { segment, is_gone } => self.on_dropped(segment, is_gone),
             Input::Persisted { what, outcome } => self.on_persisted(what, outcome),
             Input::Measured { segment, batches, bytes } => self.on_measured(&segment, batches, bytes),
+            Input::Crowded => self.context.crowded_at = Some(now.instant),
             Input::Room { percent } => self.members.note_room(percent),
             Input::Space { stored_bytes, free_bytes } => self.on_space(stored_bytes, free_bytes),
             Input::Archived(outcome) => self.on_archived(outcome),
@@ -302,8 +314,9 @@ impl Replica {
         }
         self.tick_members();
         self.disk.tick(&mut self.context);
-        self.push.tick(&mut self.context, &self.members);
+        self.push.tick(scope!(self));
         self.fetches.tick(&self.context);
+        self.refill.tick(Scope::facts(scope!(self)), &self.fetches);
         self.tick_expiry();
         self.seals.tick(scope!(self), &self.receiving);
         self.tick_scrub();
@@ -327,7 +340,8 @@ impl Replica {
                 self.members.hear_departed(from, believed_departed, self.context.now.instant);
                 self.on_compare(from, salt, members, digest);
             }
-            Message::Same { salt } => self.rounds.on_same(scope!(self), from, salt),
+            Message::Same { salt } => self.on_same(from, salt),
+            Message::Volume { batches } => self.refill.on_volume(&self.members, from, batches),
             Message::Later { salt } => self.on_later(from, salt),
             Message::Differ { salt, level } => self.on_differ(from, salt, level),
             Message::Have { salt, intent, segments } => self.on_have(from, (salt, intent), segments),

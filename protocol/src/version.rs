@@ -21,7 +21,7 @@ pub struct Versions {
 impl Versions {
     /// The versions of this release. `least` is at most the `most` of the previous release, so that a mesh can be
     /// upgraded one node at a time.
-    pub const PRESENT: Self = Self { least: 3, most: 6 };
+    pub const PRESENT: Self = Self { least: 3, most: 7 };
 
     /// The versions of a node that does not announce any. Such a node runs an old release, which supports only version
     /// 3.
@@ -48,13 +48,14 @@ impl Versions {
         match self.most {
             ..5 => DiskFormat::Two,
             5 => DiskFormat::Five,
-            6.. => DiskFormat::Six,
+            6 => DiskFormat::Six,
+            7.. => DiskFormat::Seven,
         }
     }
 
     /// Tells whether a node with these versions reads sealed data in all formats of this release.
     pub fn read_all_extents(self) -> bool {
-        self.format() == DiskFormat::PRESENT
+        self.format() >= DiskFormat::OF_EXTENTS
     }
 
     /// Tells whether a node with these versions shares policies, and keeps segments according to their retention class.

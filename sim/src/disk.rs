@@ -10,7 +10,7 @@ use bytes::Bytes;
 use logmesh_protocol::batch::BatchFrame;
 use logmesh_protocol::codec;
 use logmesh_protocol::id::BatchId;
-use logmesh_protocol::ledger::LedgerEntry;
+use logmesh_protocol::ledger::{Ledger, LedgerEntry, SegmentSummary};
 use logmesh_protocol::replica::{Persistent, Recovered, RecoveredSegment, StoreFailure, StoredBatch};
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
@@ -46,6 +46,8 @@ pub struct Disk {
     pub absences: Bytes,
     /// The persisted progress of delete requests.
     pub requests: Bytes,
+    /// The persisted position of the scrub.
+    pub scrub: Bytes,
     /// Whether files have the bytes of records that were removed from their batches.
     pub has_residue: bool,
     /// Number of purges that have succeeded.
@@ -143,6 +145,7 @@ impl Disk {
             Persistent::Classes => self.classes = value.bytes.clone(),
             Persistent::Share => self.share = value.bytes.clone(),
             Persistent::Absences => self.absences = value.bytes.clone(),
+            Persistent::Scrub => self.scrub = value.bytes.clone(),
             Persistent::Requests => self.requests = value.bytes.clone(),
             Persistent::Deletions => self.deletions = value.bytes.clone(),
         }
@@ -340,6 +343,15 @@ impl Disk {
         }
     }
 
+    /// Returns the summary of a segment. A third of them count as changed since theirs was saved.
+    fn summary(&self, segment: SegmentId, contents: &SegmentContents) -> Option<SegmentSummary> {
+        let entries = self.ledger(segment);
+        let ledger = (entries.len() % 3 != 2 && !self.fails_reads).then(|| Ledger::load(entries))?;
+        // As in `World::measure`.
+        let sealed_bytes = contents.extents.iter().map(|(from, to)| u64::from(to - from)).sum();
+        Some(SegmentSummary { root: ledger.root(), totals: ledger.totals(), sealed_bytes })
+    }
+
     /// Returns what the store finds when it opens this disk.
     pub fn recover(&self) -> Recovered {
         let segments = self.segments.iter().filter(|(_, contents)| contents.batches.iter().next().is_some());
@@ -351,7 +363,7 @@ impl Disk {
                 .iter()
                 .map(|(from, to)| ExtentId { segment: *segment, from: *from, to: *to })
                 .collect(),
-            tail_raw_bytes: 0,
+            summary: self.summary(*segment, contents),
         });
         Recovered {
             state: self.state.clone(),
@@ -362,6 +374,7 @@ impl Disk {
             share: self.share.clone(),
             absences: self.absences.clone(),
             requests: self.requests.clone(),
+            scrub: self.scrub.clone(),
             policies: self.policies.values().cloned().collect(),
             segments: segments.collect(),
         }

@@ -18,8 +18,8 @@ use crate::world::World;
 pub use self::archive::archive_twin;
 pub use self::balance::BALANCE_SEEDS_FROM;
 pub use self::ranges::{
-    ARCHIVE_SEEDS_FROM, ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, POLICY_SEEDS_FROM, REQUEST_SEEDS, SHORT_LIVED_SEEDS_FROM,
-    USUAL_SEEDS_FROM,
+    ARCHIVE_SEEDS_FROM, ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, PAGE_SEEDS_FROM, POLICY_SEEDS_FROM, REQUEST_SEEDS,
+    SHORT_LIVED_SEEDS_FROM, USUAL_SEEDS_FROM,
 };
 
 mod archive;
@@ -27,6 +27,7 @@ mod balance;
 mod erasures;
 mod fleet;
 mod images;
+mod pages;
 mod policies;
 mod ranges;
 mod requests;
@@ -136,6 +137,7 @@ pub fn draw(seed: u64) -> Plan {
     }
     archive::add(&mut plan);
     images::add(&mut plan);
+    pages::add(&mut plan);
     plan
 }
 

@@ -12,6 +12,8 @@ use logmesh_sim::host::CrashPoint;
 use logmesh_sim::spec::{Fault, Spec};
 use logmesh_sim::world::{World, node};
 
+#[path = "stories/aged.rs"]
+mod aged;
 #[path = "stories/balance.rs"]
 mod balance;
 #[path = "stories/budgets.rs"]

@@ -106,6 +106,10 @@ pub struct Balance {
     pub has_released: bool,
     /// Size of the segments that the node has without being their holder.
     pub moving_bytes: u64,
+    /// Number of their batches that the holders have not confirmed yet.
+    pub unconfirmed_batches: u64,
+    /// The time until they have, at the pace so far. `None` if there is no pace.
+    pub remaining_seconds: Option<u64>,
     /// Whether the disk is nearly full, and the node cannot move more data to others.
     pub is_stuck: bool,
 }
@@ -371,6 +375,15 @@ pub struct Repair {
     pub damaged_batches: u64,
     /// Number of damaged batches that are not restored yet.
     pub unrestored_batches: u64,
+    /// An estimate of the batches that the node still lacks, while repair fills it.
+    pub missing_batches: u64,
+    /// The time until it has them, at the pace so far. `None` if there is no pace.
+    pub remaining_seconds: Option<u64>,
+    /// Every batch on the node was read or written within this time. `None` until the scrub has read all that an older
+    /// release has stored.
+    pub oldest_check_seconds_ago: Option<u64>,
+    /// Whether some batches have gone unchecked for longer than `store.scrub_period`.
+    pub is_scrub_overdue: bool,
 }
 
 /// A segment that a node holds or knows of. `/logmesh/v1/segments` answers with a list of these.

@@ -4,7 +4,7 @@ use logmesh::api::problems::NEARLY_FULL;
 use logmesh::api::status::{Balance, DiskState, MemberState};
 
 use super::super::output::human_bytes;
-use super::{Mesh, called};
+use super::{Mesh, called, time_left};
 
 /// Returns one line for each reason why data is not where the weights alone would put it.
 pub(super) fn show(mesh: &Mesh) -> String {
@@ -13,12 +13,16 @@ pub(super) fn show(mesh: &Mesh) -> String {
         let (name, percent) = (called(member), member.shed_percent);
         lines.push(format!("{name} was short of disk or of a budget; other nodes hold {percent} % of its share"));
     }
-    let Balance { has_released, moving_bytes, .. } = mesh.balance;
+    let Balance { has_released, moving_bytes, remaining_seconds, .. } = mesh.balance;
     if has_released {
         lines.push("this node keeps only its share of the records that it accepts".to_owned());
     }
     if moving_bytes > 0 {
-        lines.push(format!("{} on this node are for other nodes, and move to them", human_bytes(moving_bytes)));
+        lines.push(format!(
+            "{} on this node are for other nodes, and move to them{}",
+            human_bytes(moving_bytes),
+            time_left(remaining_seconds)
+        ));
     }
     lines.iter().map(|line| format!("placement {line}\n")).collect()
 }

@@ -6,7 +6,7 @@ use logmesh::api::status::{DiskState, Member, MemberState, NodeState};
 
 use super::super::output::{human_bytes, human_count, printable};
 use super::super::retention;
-use super::{Mesh, called, short};
+use super::{Mesh, called, short, time_left};
 
 /// Returns one sentence for each problem.
 pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
@@ -45,6 +45,10 @@ pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
              make them as soon as they can"
         ));
     }
+    if mesh.repair.missing_batches > 0 {
+        let (missing, time) = (human_count(mesh.repair.missing_batches), time_left(mesh.repair.remaining_seconds));
+        problems.push(format!("this node lacks about {missing} batches, and fetches them from the others{time}"));
+    }
     if mesh.repair.unrestored_batches > 0 {
         problems.push(format!(
             "{} damaged batches were found on this node's disk; they are fetched from other nodes. Check the disk",
@@ -57,7 +61,7 @@ pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
 /// Returns whether the only problem is that some nodes still have to receive copies.
 pub(super) fn is_only_copying(mesh: &Mesh) -> bool {
     let mut copied = mesh.clone();
-    copied.segments.under_copied = 0;
+    (copied.segments.under_copied, copied.repair.missing_batches) = (0, 0);
     copied.members.iter_mut().for_each(|member| member.owed_batches = 0);
     !problems(mesh).is_empty() && problems(&copied).is_empty()
 }
@@ -86,6 +90,11 @@ fn own_problems(mesh: &Mesh) -> Vec<String> {
              secret. If `logmesh invite` or `logmesh join` has saved a new secret on this host, restart this node",
             printable(source)
         )
+    }));
+    problems.extend(mesh.repair.is_scrub_overdue.then(|| {
+        "the scrub is overdue: some data on this node was not checked for damage within store.scrub_period. The node \
+         catches up; if this lasts, look for unreadable segments in its log, or choose a longer period"
+            .to_owned()
     }));
     match mesh.disk.state {
         DiskState::Writable | DiskState::Unknown => {}

@@ -137,6 +137,11 @@ impl Net {
         self.peers.get(to).ok_or(SendError::NotMember)?.queue.push(frame)
     }
 
+    /// Returns the size of the frames that wait for a member.
+    pub fn queued_bytes(&self, to: NodeId) -> usize {
+        self.peers.get(to).map_or(0, |peer| peer.queue.bytes())
+    }
+
     /// Sends a request to another member. Returns as soon as the member has accepted the request. Dropping the future
     /// or the response cancels the request.
     pub async fn request(&self, to: NodeId, request: Bytes) -> Result<Response, RequestError> {

@@ -18,15 +18,17 @@ use super::App;
 impl App {
     /// Returns the outlook of this node's disk, or `None` if the state machine has stopped.
     pub(crate) async fn outlook(&self) -> Option<Outlook> {
-        let ask = |replica: &Replica, now: Now| (replica.holdings(), replica.classes(), now.timestamp);
+        let ask = |replica: &Replica, now: Now| {
+            (Vec::from_iter(replica.stored_by_window()), replica.classes(), now.timestamp)
+        };
         let (holdings, statuses, now) = self.mesh.ask(ask).await?;
         let (retention, disk, mut classes) = (self.policies.retention(), self.store.disk(), BTreeMap::new());
-        for (segment, _, bytes) in holdings.into_iter().filter(|(.., bytes)| *bytes > 0) {
-            let class = classes.entry(segment.class()).or_insert_with(|| {
-                let status = statuses.iter().find(|status| status.name == retention.name(segment.class()));
+        for (window, class, bytes) in holdings.into_iter().filter(|(.., bytes)| *bytes > 0) {
+            let class = classes.entry(class).or_insert_with(|| {
+                let status = statuses.iter().find(|status| status.name == retention.name(class));
                 ClassUse { terms: status.map_or(Terms::UNLIMITED, |status| status.terms), windows: BTreeMap::new() }
             });
-            *class.windows.entry(segment.window).or_default() += bytes;
+            *class.windows.entry(window).or_default() += bytes;
         }
         Some(forecast(&Vec::from_iter(classes.into_values()), disk.free_bytes.saturating_sub(disk.reserve_bytes), now))
     }

@@ -58,17 +58,16 @@ impl App {
 
 /// Returns the state of the disk, the segments that lack copies, and whether the node is stuck with too much data.
 fn measure(replica: &Replica, now: Now, room_bytes: u64) -> (DiskSample, Vec<SegmentId>, bool) {
-    let (segments, mut classes) = (replica.segments(), replica.classes());
+    let mut classes = replica.classes();
     classes.retain(|class| class.bytes > 0 || class.terms.budget_bytes.is_some());
     let retention = classes.iter().map(|class| class.terms.retention).max().unwrap_or_default();
-    let oldest = segments.iter().map(|status| status.segment.window.end()).min().unwrap_or(now.timestamp);
+    let oldest = replica.stored_by_window().next().map_or(now.timestamp, |(window, ..)| window.end());
     let expiry_in =
         Duration::from_nanos(TimeRange { start: now.timestamp, end: oldest.saturating_add(retention) }.nanos());
     let budgets = classes.iter().map(|class| Some(class.terms.budget_bytes?.saturating_sub(class.bytes)));
     let budget_left_bytes = budgets.reduce(|one, other| Some(one?.saturating_add(other?))).flatten();
     let sample = DiskSample { room_bytes, stored_bytes: replica.stored_bytes(), expiry_in, budget_left_bytes };
-    let under_copied = segments.iter().filter(|status| status.under_copied).map(|status| status.segment).collect();
-    (sample, under_copied, replica.balance_status().is_stuck)
+    (sample, replica.under_copied().collect(), replica.balance_status().is_stuck)
 }
 
 /// How long a token that has expired is still reported.

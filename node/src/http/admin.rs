@@ -173,6 +173,8 @@ impl App {
         health.owed_bytes.set(number(remaining().map(|member| member.owed_bytes).sum()));
         health.segments.set(number(segments.count));
         health.under_copied.set(number(segments.under_copied));
+        health.unsummarized_segments.set(number(self.store.stats().unsummarized_segments));
+        health.scrub_overdue.set(i64::from(repair.scrub.is_overdue));
         self.metrics.set_repair(&repair);
         self.refresh_watched(&members).await;
     }

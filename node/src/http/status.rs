@@ -8,7 +8,7 @@ use logmesh_api::status::{
     Segment, SegmentTotals, ShorterRetention, Status, Store,
 };
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::replica::{BalanceStatus, ClockStatus, RepairStatus, Replica, RetentionStatus, SegmentStatus};
+use logmesh_protocol::replica::{BalanceStatus, ClockStatus, RepairStatus, Replica, RetentionStatus};
 use logmesh_protocol::version::Versions;
 use logmesh_protocol::{archive, placement};
 use logmesh_query::locked_out::LockedOut;
@@ -36,8 +36,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
     let deletion_count =
         app.mesh.ask(|replica, _| replica.deletions().rows().filter(|row| !row.is_cancelled).count()).await?;
     let classes = app.mesh.ask(|replica, _| replica.classes()).await?;
-    let BalanceStatus { has_released, moving_bytes, is_stuck, .. } =
-        app.mesh.ask(|replica, _| replica.balance_status()).await?;
+    let balance = balance(app.mesh.ask(|replica, _| replica.balance_status()).await?);
     let locked_out = app.queries.coordinator.locked_out().await.ok()?;
     let exceeded = classes.iter().filter(|class| is_far_exceeded(class));
     let state = match *app.state.borrow() {
@@ -65,7 +64,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         mesh_settings: settings::values(app),
         state,
         disk: app.disk(),
-        balance: Balance { has_released, moving_bytes, is_stuck },
+        balance,
         deletion_count,
         policy_count,
         drop_rules: drop_rules.iter().map(|rule| rule.name.clone()).collect(),
@@ -135,7 +134,7 @@ pub(super) struct Overview {
 /// Returns the overview, or `None` if the state machine has stopped.
 pub(super) async fn overview(app: &App) -> Option<Overview> {
     let members = app.members().await?;
-    let counts = |replica: &Replica, now| (totals(&replica.segments()), replica.repair_status(now));
+    let counts = |replica: &Replica, now| (totals(replica), replica.repair_status(now));
     let (segments, repair) = app.mesh.ask(counts).await?;
     Some(Overview { members, segments, repair })
 }
@@ -229,16 +228,14 @@ pub(super) async fn segments(app: &App) -> Option<Vec<Segment>> {
     Some(rows.collect())
 }
 
-fn totals(segments: &[SegmentStatus]) -> SegmentTotals {
-    let mut totals = SegmentTotals::default();
-    for status in segments {
-        totals.count += 1;
-        totals.batches += status.held.len();
-        totals.sealed_batches += status.sealed_batches;
-        totals.bytes += status.bytes;
-        totals.under_copied += u64::from(status.under_copied);
-    }
-    totals
+fn totals(replica: &Replica) -> SegmentTotals {
+    let logmesh_protocol::replica::SegmentTotals { count, batches, sealed_batches, bytes } = replica.segment_totals();
+    SegmentTotals { count, batches, sealed_batches, bytes, under_copied: replica.under_copied().count() as u64 }
+}
+
+fn balance(BalanceStatus { has_released, moving_bytes, is_stuck, handover, .. }: BalanceStatus) -> Balance {
+    let remaining_seconds = handover.time.map(|time| time.as_secs());
+    Balance { has_released, moving_bytes, is_stuck, unconfirmed_batches: handover.batches, remaining_seconds }
 }
 
 fn expiry(clock: &ClockStatus, retention: &RetentionStatus) -> Expiry {
@@ -277,5 +274,9 @@ fn repair(repair: &RepairStatus) -> Repair {
         bytes_received: repair.bytes_received,
         damaged_batches: repair.damaged_batches,
         unrestored_batches: repair.unrestored_batches,
+        missing_batches: repair.refill.batches,
+        remaining_seconds: repair.refill.time.map(|time| time.as_secs()),
+        oldest_check_seconds_ago: repair.scrub.oldest_check.map(|ago| ago.as_secs()),
+        is_scrub_overdue: repair.scrub.is_overdue,
     }
 }

@@ -84,6 +84,7 @@ impl MeshTask {
         pace.on_push(now, sender_of(&push), chunks.map(|chunk| chunk.len()).sum());
         if push.share.is_crowded() {
             self.performer.backlog.on_crowded(now);
+            self.on_input(Input::Crowded);
         }
         self.group_commit.add(push);
     }

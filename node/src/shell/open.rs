@@ -41,7 +41,7 @@ pub(super) fn open(config: &Config, settings: StoreSettings) -> Result<Opened, R
         segment: segment.segment,
         held: segment.held.clone(),
         extents: segment.extents.iter().map(|extent| extent_of(segment.segment, extent.clone())).collect(),
-        tail_raw_bytes: segment.tail_raw_bytes,
+        summary: segment.summary,
     });
     let recovered = Recovered {
         state: remembered.state.into(),
@@ -53,6 +53,7 @@ pub(super) fn open(config: &Config, settings: StoreSettings) -> Result<Opened, R
         share: remembered.share.into(),
         absences: remembered.absences.into(),
         requests: remembered.requests.into(),
+        scrub: remembered.scrub.into(),
         segments: segments.collect(),
     };
     if role::settle(config, &store, &found, past(&recovered, &contacts, identity.node()))? {

@@ -43,8 +43,10 @@ pub(crate) struct Performer {
     positions: Option<SettingChanges>,
     /// Limits concurrent reads. Further ones wait.
     reads: Arc<Semaphore>,
-    /// Limits how many extents are sealed or received at the same time, because each needs a core.
+    /// Limits how many extents are sealed at the same time, because each needs a core.
     seals: Arc<Semaphore>,
+    /// The same for extents from peers. A refill must not make seals wait.
+    adoptions: Arc<Semaphore>,
     pub(super) backlog: Arc<Backlog>,
     /// Limits concurrent checks for damage and removals of damaged batches, which are not urgent.
     scrubs: Arc<Semaphore>,
@@ -76,6 +78,7 @@ impl Performer {
             positions: None,
             reads,
             seals,
+            adoptions: limit(SEALS_MAX),
             backlog: Arc::default(),
             scrubs,
             erasures: limit(1),
@@ -172,12 +175,15 @@ impl Performer {
     /// Runs `work` on a blocking thread, as soon as `limit` permits, and passes the result to the state machine.
     fn beside(&self, limit: &Arc<Semaphore>, work: impl FnOnce(&Store, &Sender) -> Option<Input> + Send + 'static) {
         let (limit, store, mesh) = (limit.clone(), self.store.clone(), self.mesh.clone());
-        let sender = self.sender.clone();
+        let (sender, queues) = (self.sender.clone(), self.sender.clone());
         tokio::spawn(async move {
             let Ok(permit) = limit.acquire_owned().await else { return };
             let worked = tokio::task::spawn_blocking(move || work(&store, &sender)).await;
             drop(permit);
             if let Ok(Some(input)) = worked {
+                if let Input::Sent { to, purpose: Purpose::Repair, .. } = &input {
+                    queues.wait_for_room(*to).await;
+                }
                 mesh.tell(input).await;
             }
         });
@@ -216,7 +222,7 @@ impl Performer {
                 Ok(bytes) => bytes,
                 Err(error) => {
                     warn!(%segment, %error, "an extent to be sent could not be read");
-                    mesh.tell_blocking(verified(store, segment));
+                    mesh.tell_blocking(verified(store, &mesh, segment));
                     return Some(nothing);
                 }
             };
@@ -254,7 +260,7 @@ impl Performer {
     }
 
     fn adopt(&self, from: NodeId, extent: ExtentId, bytes: bytes::Bytes) {
-        self.beside(&self.seals, move |store, _| {
+        self.beside(&self.adoptions, move |store, _| {
             let batches = match store.adopt(&extent, &bytes) {
                 Ok(stored) => Some(stored.iter().map(|stored| stored_batch(stored, Some(from))).collect()),
                 Err(error) => {
@@ -294,7 +300,8 @@ impl Performer {
     }
 
     fn verify(&self, segment: SegmentId) {
-        self.beside(&self.scrubs, move |store, _| Some(verified(store, segment)));
+        let mesh = self.mesh.clone();
+        self.beside(&self.scrubs, move |store, _| Some(verified(store, &mesh, segment)));
     }
 
     fn quarantine(&self, segment: SegmentId, seqs: SeqSet) {
@@ -379,11 +386,13 @@ fn send_frames(
     Input::Sent { to, segment, seqs, bytes, purpose }
 }
 
-fn verified(store: &Store, segment: SegmentId) -> Input {
+fn verified(store: &Store, mesh: &Mesh, segment: SegmentId) -> Input {
     match store.verify(&segment) {
         Ok(Verified { damaged, unreadable }) => {
             if !unreadable.is_empty() {
-                warn!(%segment, batches = unreadable.len(), "batches cannot be read now; the next scrub tries again");
+                warn!(%segment, batches = unreadable.len(), "batches cannot be read now; the scrub tries again");
+                mesh.tell_blocking(Input::Verified { segment, damaged, whole: false });
+                return Input::Unreadable(segment);
             }
             Input::Verified { segment, damaged, whole: true }
         }
@@ -442,7 +451,7 @@ fn failure_of(error: &CommitError) -> StoreFailure {
 
 /// Maximum concurrent reads of batches and ledgers.
 const READS_MAX: usize = 4;
-/// Maximum number of extents that are sealed or received at the same time. With only one, sealing falls behind during
+/// Maximum number of extents that are sealed at the same time, and that are received. With only one, sealing falls behind during
 /// bursts on a machine with two cores.
 const SEALS_MAX: usize = 2;
 /// Maximum concurrent writes of persistent state.

@@ -38,6 +38,8 @@ pub(super) struct Remembered {
     pub(super) absences: Vec<u8>,
     /// The progress of delete requests. If it was damaged, they count as those of an older release.
     pub(super) requests: Vec<u8>,
+    /// How far the scrub has come. If this was damaged, it begins again.
+    pub(super) scrub: Vec<u8>,
 }
 
 /// Reads all parts of the state. Fails if the disk cannot be read: the saved state may be intact, so the node must not
@@ -77,7 +79,8 @@ pub(super) fn read(store: &Store, data: &Path) -> Result<Remembered, RunError> {
     let (share, _) = take(store, data, Persistent::Share)?;
     let (absences, _) = take(store, data, Persistent::Absences)?;
     let (requests, _) = take(store, data, Persistent::Requests)?;
-    Ok(Remembered { state, expiry, deletions, has_lost_deletions, policies, classes, share, absences, requests })
+    let (scrub, _) = take(store, data, Persistent::Scrub)?;
+    Ok(Remembered { state, expiry, deletions, has_lost_deletions, policies, classes, share, absences, requests, scrub })
 }
 
 /// Returns a shard of policies without its tombstones, and saves it. They protect nothing on a node that has never met
@@ -126,6 +129,7 @@ pub(super) fn key_of(what: Persistent) -> String {
         Persistent::Share => "share".to_owned(),
         Persistent::Absences => "absences".to_owned(),
         Persistent::Requests => "delete_requests".to_owned(),
+        Persistent::Scrub => "scrub".to_owned(),
         Persistent::Policies(shard) => format!("{POLICIES_PREFIX}{shard}"),
     }
 }

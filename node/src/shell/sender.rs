@@ -1,6 +1,7 @@
 //! Sends envelopes to other members, and counts them by kind.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use logmesh_net::{Frame, Net};
 use logmesh_protocol::envelope::Envelope;
@@ -18,6 +19,14 @@ impl Sender {
     /// Returns a sender that uses `net`.
     pub(crate) fn new(net: Arc<Net>, metrics: Arc<Metrics>) -> Self {
         Self { net, metrics }
+    }
+
+    /// Waits until little is queued for a member, so that repair leaves room for pushes. Gives up after [`ROOM_WAIT_MAX`].
+    pub(crate) async fn wait_for_room(&self, to: NodeId) {
+        let began = Instant::now();
+        while self.net.queued_bytes(to) > REPAIR_QUEUE_BYTES && began.elapsed() < ROOM_WAIT_MAX {
+            tokio::time::sleep(ROOM_PAUSE).await;
+        }
     }
 
     /// Queues an envelope for a member. Returns false if the queue is full or there is no connection; the state machine
@@ -38,3 +47,9 @@ impl Sender {
         sent
     }
 }
+
+/// Repair sends more to a member while at most this much is queued for it.
+const REPAIR_QUEUE_BYTES: usize = 2 << 20;
+/// Shorter than the time after which the member asks another one.
+const ROOM_WAIT_MAX: Duration = Duration::from_secs(5);
+const ROOM_PAUSE: Duration = Duration::from_millis(5);

@@ -33,7 +33,8 @@ use crate::transfer;
 /// format, gives it up until then if the mesh has a node of an older release.
 pub(super) async fn choose_format(app: &App) -> Outcome {
     let App { store, mesh, .. } = app;
-    let has_data = mesh.ask(|replica, _| !replica.segments().is_empty()).await.ok_or_else(Failure::no_state_machine)?;
+    let has_data =
+        mesh.ask(|replica, _| replica.segment_totals().count > 0).await.ok_or_else(Failure::no_state_machine)?;
     app.join.clone().wait_for(|join| matches!(join, Join::Joined(_))).await?;
     let wait = if has_data { DOWNGRADE_TIME } else { Duration::ZERO };
     let (mut common, mut since) = (DiskFormat::Two, Instant::now());
@@ -71,6 +72,16 @@ pub(super) async fn tidy_store(store: &Store) -> Outcome {
         if let Err(error) = run_on(store, Store::tidy).await? {
             warn!(%error, "cannot merge the files of the store; trying again soon");
         }
+    }
+}
+
+/// Lets the store save the summaries of quiet segments. After an upgrade, these are all segments.
+pub(super) async fn summarize(store: &Store) -> Outcome {
+    loop {
+        let has_more = run_on(store, |store| store.summarize(SUMMARIZE_AFTER)).await?;
+        let has_more =
+            has_more.inspect_err(|error| warn!(%error, "cannot save the summaries of segments; trying again soon"));
+        sleep(if has_more == Ok(true) { SUMMARIZE_PAUSE } else { TIDY_EVERY }).await;
     }
 }
 
@@ -273,6 +284,10 @@ const DISK_CHECK_EVERY: Duration = Duration::from_secs(1);
 const RESTART_PAUSE: Duration = Duration::from_secs(5);
 /// How long a node with data of the previous release keeps writing its format after all members have been upgraded.
 const DOWNGRADE_TIME: Duration = Duration::from_secs(60 * 60);
+/// Time without a change after which a segment gets a summary.
+const SUMMARIZE_AFTER: Duration = Duration::from_secs(20);
+/// Pause between two writes of summaries while more are due.
+const SUMMARIZE_PAUSE: Duration = Duration::from_millis(250);
 /// How often the store is tidied.
 const TIDY_EVERY: Duration = Duration::from_secs(5);
 /// How often a node checks which format all members can read.

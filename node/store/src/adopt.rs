@@ -13,6 +13,7 @@ use thiserror::Error;
 
 use crate::batch::check;
 use crate::commit::Stored;
+use crate::cores;
 use crate::db::Db;
 use crate::error::{ReadError, SealError, WriteError};
 use crate::extent::{Sealed, hash_of_ids};
@@ -45,7 +46,9 @@ pub(crate) fn adopt(db: &Db, id: &ExtentId, bytes: &Bytes) -> Result<Vec<Stored>
     // Erased batches have the same ids as those in the ledger, but other sizes.
     let entries = match known.filter(|_| notes.iter().all(|notes| notes.erased.is_none())) {
         Some(known) if sealed.header.batch_ids == Some(hash_of_ids(&known)) => known,
-        Some(_) | None => rebuild(sealed.clone(), id)?,
+        // A thread of its own costs more than a small extent.
+        Some(_) | None if bytes.len() < LOW_PRIORITY_BYTES_MIN => rebuild(sealed.clone(), id)?,
+        Some(_) | None => cores::at_low_priority(|| rebuild(sealed.clone(), id))?,
     };
     let differing = differing(db, id, &entries)?;
     if !differing.is_empty() {
@@ -171,3 +174,6 @@ impl From<SealError> for AdoptError {
         }
     }
 }
+
+/// Size from which an extent is rebuilt at a low priority, so that a refill takes only the time that pushes leave.
+const LOW_PRIORITY_BYTES_MIN: usize = 64 << 10;

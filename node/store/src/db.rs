@@ -26,7 +26,7 @@ use crate::extent::{BlockFormat, place_of};
 use crate::footprints::Summaries;
 use crate::foreign::Foreign;
 use crate::format::Format;
-use crate::keys::{Contents, EXTENT_KEY_BYTES, Family, Home, LedgerKey, Pack, Place, extent_key, in_pack};
+use crate::keys::{Contents, EXTENT_KEY_BYTES, Family, Home, LedgerKey, Pack, Place, extent_key, in_pack, summary_key};
 use crate::known_extents::{Change, KnownExtents};
 use crate::old;
 use crate::options::WRITE_BUFFERS;
@@ -35,6 +35,7 @@ use crate::settings::{BLOCK_BYTES_MAX, Settings};
 use crate::stats::{Counters, Stats};
 use crate::tail_cache::TailCache;
 use crate::tail_times::TailTimes;
+use crate::unsummarized::Unsummarized;
 
 /// The open database.
 pub(crate) struct Db {
@@ -52,6 +53,7 @@ pub(crate) struct Db {
     pub(crate) tail_cache: TailCache,
     pub(crate) summaries: Summaries,
     pub(crate) tail_times: TailTimes,
+    pub(crate) unsummarized: Mutex<Unsummarized>,
     pub(crate) disk: DiskGauge,
     pub(crate) counters: Counters,
     /// Locked by every change from its first read to its write, so that only one change runs at a time.
@@ -127,7 +129,8 @@ impl Db {
                 block_bytes: self.settings.block_bytes.min(old::BLOCK_BYTES_MAX),
                 compression: self.settings.compression,
             },
-            format @ (DiskFormat::Five | DiskFormat::Six) => {
+            format @ (DiskFormat::Five | DiskFormat::Six | DiskFormat::Seven) => {
+                let format = format.min(DiskFormat::OF_EXTENTS);
                 BlockFormat::Searchable { block_bytes: self.settings.block_bytes.min(BLOCK_BYTES_MAX), format }
             }
         }
@@ -153,10 +156,29 @@ impl Db {
 
     /// Like [`Db::write`], for a batch that changes `segment`.
     pub(crate) fn write_segment(&self, segment: &SegmentId, batch: WriteBatch) -> Result<(), WriteError> {
-        self.known_extents.change(Change::Rewrite, std::iter::once(*segment), || {
-            self.tail_cache.forget(segment);
-            self.write(batch)
-        })
+        self.write_segments(Change::Rewrite, std::iter::once(*segment), &|| WriteBatch::from_data(batch.data()))
+    }
+
+    /// Like [`Db::write_built`], for a batch that changes `segments`. Every change of a ledger must be written in this way,
+    /// which outdates what is derived from it. The caller must hold [`Db::changing`].
+    pub(crate) fn write_segments(
+        &self,
+        change: Change,
+        segments: impl Iterator<Item = SegmentId> + Clone,
+        build: &dyn Fn() -> WriteBatch,
+    ) -> Result<(), WriteError> {
+        let outdated = Vec::from_iter(segments.clone().filter(|id| self.unsummarized.lock().note_change(*id)));
+        let written = self.known_extents.change(change, segments.clone(), || {
+            segments.filter(|_| change == Change::Rewrite).for_each(|segment| self.tail_cache.forget(&segment));
+            self.write_built(&|| {
+                let mut batch = build();
+                outdated
+                    .iter()
+                    .for_each(|id| batch.put_cf(self.family(Family::Settings), summary_key(id), [SETTING_VERSION]));
+                batch
+            })
+        });
+        written.inspect_err(|_| outdated.iter().for_each(|id| self.unsummarized.lock().doubt_placeholder(id)))
     }
 
     /// Writes the result of `build` atomically and durably. Calls it for each attempt, because RocksDB consumes the batch.
@@ -308,6 +330,7 @@ impl Db {
                 + ticker(Ticker::CompactWriteBytes)
                 + read(&counters.file_bytes),
             quarantined: read(&counters.quarantined),
+            unsummarized_segments: self.unsummarized.lock().len() as u64,
             queue_bytes: read(&counters.queue_bytes),
             memtable_bytes: Family::ALL.iter().filter_map(|family| memtable(*family).ok().flatten()).sum(),
         }

@@ -41,7 +41,12 @@ impl Format {
 
     /// Returns whether new batches get notes. A new store writes none while it may still have to take an older format.
     pub(crate) fn allows_notes(&self) -> bool {
-        self.state.lock().least >= DiskFormat::Six
+        self.has_taken(DiskFormat::Six)
+    }
+
+    /// Returns whether the store can never take an older format than this.
+    pub(crate) fn has_taken(&self, format: DiskFormat) -> bool {
+        self.state.lock().least >= format
     }
 
     /// Takes at least this format for good. Must be called before a write of anything that older formats lack.

@@ -279,7 +279,7 @@ impl Header {
     /// Returns the layout in which this header is stored.
     pub(crate) fn layout(&self) -> Layout {
         match (self.filters, self.batch_ids) {
-            _ if self.format == DiskFormat::PRESENT => Layout::CURRENT,
+            _ if self.format == DiskFormat::OF_EXTENTS => Layout::CURRENT,
             (Some(_), Some(_)) => WITHOUT_SECTIONS,
             (Some(_), None) if self.blocks.iter().all(|block| block.spans.is_some()) => WITHOUT_TALLIES,
             (Some(_), None) => WITHOUT_SPANS,

@@ -65,6 +65,11 @@ pub(crate) fn extent_key(id: &ExtentId) -> [u8; EXTENT_KEY_BYTES] {
     key
 }
 
+/// Returns the key of a segment's summary in [`Family::Settings`].
+pub(crate) fn summary_key(segment: &SegmentId) -> Vec<u8> {
+    [SUMMARIES.start, &segment.to_bytes()].concat()
+}
+
 /// Where the parts of an extent are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
@@ -249,6 +254,8 @@ impl LedgerKey {
     }
 }
 
+/// The keys of all summaries. The first key exists if every segment has one.
+pub(crate) const SUMMARIES: std::ops::Range<&[u8]> = b"summary/".as_slice()..b"summary0".as_slice();
 pub(crate) const BATCH_KEY_BYTES: usize = SegmentId::BYTES + 4;
 pub(crate) const EXTENT_KEY_BYTES: usize = SegmentId::BYTES + 8;
 pub(crate) const PACK_KEY_BYTES: usize = 4 + 4 + 8;

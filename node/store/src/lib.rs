@@ -64,6 +64,7 @@ mod sort_rows;
 mod spans;
 mod stats;
 mod store;
+mod summaries;
 mod tail;
 mod tail_cache;
 mod tail_run;
@@ -73,6 +74,7 @@ mod tenants;
 #[cfg(test)]
 mod tests;
 mod twins;
+mod unsummarized;
 mod value_counts;
 mod verify;
 mod vital;
@@ -94,7 +96,7 @@ pub use logmesh_base::format::DiskFormat;
 pub use logmesh_base::ledger::LedgerEntry;
 pub use marks::Reach;
 pub use open::is_locked;
-pub use recover::{Recovered, RecoveredSegment};
+pub use recover::Recovered;
 pub use restore::{Packaged, RestoreError, Restored};
 pub use scan::{
     AcceptedSink, Hiding, Needed, News, NewsRequest, Page, Portion, ScanDetails, ScanOutcome, ScanRequest, Scanned,
@@ -104,4 +106,5 @@ pub use seal::Priority;
 pub use settings::{Compression, FreeSpace, Settings};
 pub use stats::{FsyncObserver, Stats};
 pub use store::Store;
+pub use summaries::RecoveredSegment;
 pub use verify::Verified;

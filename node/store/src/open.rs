@@ -96,6 +96,7 @@ fn open_database(
         tail_cache: Default::default(),
         summaries: Default::default(),
         tail_times: Default::default(),
+        unsummarized: Mutex::default(),
         counters: Counters::default(),
         changing: Mutex::new(()),
         dropping: Mutex::default(),
@@ -113,6 +114,9 @@ fn open_database(
     let unread = |source| OpenError::Ledger { path: path.to_owned(), source };
     check_files(&db).map_err(unread)?;
     let has_lost_data = path.join(LOSS).exists();
+    if has_lost_data || format < DiskFormat::Seven {
+        db.forget_summaries().map_err(|source| OpenError::Salvage { path: path.to_owned(), source })?;
+    }
     if has_lost_data {
         let repaired = vital::restore(&db).and_then(|()| db.forget_marks()).and_then(|()| rebuild_ledger(&db));
         repaired.map_err(|source| OpenError::Salvage { path: path.to_owned(), source })?;

@@ -1,17 +1,17 @@
 //! Determines what a store contains when it is opened.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::path::PathBuf;
 
 use logmesh_base::segment::SegmentId;
-use logmesh_base::seq_set::SeqSet;
 
-use crate::db::Db;
+use crate::db::{Db, View};
 use crate::directory::DATABASE;
 use crate::error::ReadError;
 use crate::held::Held;
 use crate::keys::{Contents, Family};
+use crate::summaries::RecoveredSegment;
+use crate::unsummarized::{List, Unsummarized};
 
 /// The contents of a store when it was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,49 +24,29 @@ pub struct Recovered {
     pub has_lost_data: bool,
 }
 
-/// The contents of one segment.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecoveredSegment {
-    /// The segment.
-    pub segment: SegmentId,
-    /// The batches that the store has.
-    pub held: SeqSet,
-    /// The ranges of sealed batches, in order.
-    pub extents: Vec<Range<u32>>,
-    /// The size of the unsealed batches in canonical form.
-    pub tail_raw_bytes: u64,
-}
-
-/// Reads the whole ledger.
+/// Returns all segments, from their summaries as far as possible.
 pub(crate) fn recover(db: &Db) -> Result<Vec<RecoveredSegment>, ReadError> {
     let view = db.view();
-    let mut segments: Vec<RecoveredSegment> = Vec::new();
-    let mut ranges: Vec<Range<u32>> = Vec::new();
-    for item in view.range(Family::Ledger, &[], &[0xff; SegmentId::BYTES + 21]) {
-        let (segment, held) = Held::read(item)?;
-        if segments.last().is_none_or(|last| last.segment != segment) {
-            finish(&mut segments, &mut ranges);
-            segments.push(RecoveredSegment { segment, held: SeqSet::new(), extents: Vec::new(), tail_raw_bytes: 0 });
-        }
-        let recovered = segments.last_mut().expect("a segment was just entered");
-        match &held {
-            Held::Batch(_, entry) => recovered.tail_raw_bytes += u64::from(entry.raw_bytes),
-            Held::Extent(..) => recovered.extents.push(held.range()),
-        }
-        match ranges.last_mut() {
-            Some(last) if last.end == held.range().start => last.end = held.range().end,
-            _ => ranges.push(held.range()),
-        }
-    }
-    finish(&mut segments, &mut ranges);
+    let (list, mut segments) = match view.summarized()? {
+        Some(segments) => (List::Complete, segments),
+        None => (List::Absent, read_ledger(&view)?),
+    };
+    let unsummarized = segments.iter().filter(|found| found.summary.is_none()).map(|found| found.segment);
+    *db.unsummarized.lock() = Unsummarized::recovered(list, unsummarized);
+    segments.retain(|found| !found.held.is_empty());
     Ok(segments)
 }
 
-/// Assigns the collected ranges to the last segment.
-fn finish(segments: &mut [RecoveredSegment], ranges: &mut Vec<Range<u32>>) {
-    if let Some(last) = segments.last_mut() {
-        last.held = ranges.drain(..).fold(SeqSet::new(), |held, range| held.union(&SeqSet::from_range(range)));
+pub(crate) fn read_ledger(view: &View<'_>) -> Result<Vec<RecoveredSegment>, ReadError> {
+    let mut segments: Vec<RecoveredSegment> = Vec::new();
+    for item in view.range(Family::Ledger, &[], &[0xff; SegmentId::BYTES + 21]) {
+        let (segment, held) = Held::read(item)?;
+        match segments.last_mut().filter(|last| last.segment == segment) {
+            Some(last) => last.add(&held),
+            None => segments.push(RecoveredSegment::of(segment, &[held])),
+        }
     }
+    Ok(segments)
 }
 
 /// Fails if a database file is missing, and marks the database as damaged. Ignores the files of extents: a missing one

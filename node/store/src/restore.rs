@@ -221,7 +221,7 @@ impl Db {
         }
         drop(view);
         segments.iter().for_each(|segment| _ = self.forget_check(segment, &mut batch));
-        Ok(self.known_extents.change(Change::Rewrite, segments.iter().copied(), || self.write(batch))?)
+        Ok(self.write_segments(Change::Rewrite, segments.iter().copied(), &|| WriteBatch::from_data(batch.data()))?)
     }
 }
 

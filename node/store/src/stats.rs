@@ -29,6 +29,8 @@ pub struct Stats {
     pub table_bytes: u64,
     /// Damaged batches removed.
     pub quarantined: u64,
+    /// Segments whose ledgers a start would read.
+    pub unsummarized_segments: u64,
     /// Bytes that wait for the writer.
     pub queue_bytes: u64,
     /// Size of the write buffers.

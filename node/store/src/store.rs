@@ -27,7 +27,7 @@ use crate::disk::Disk;
 use crate::erase::purge::{PurgeError, purge, purge_settings};
 use crate::erase::{Erased, Erasure, erase};
 use crate::error::{OpenError, ReadError, SealError, WriteError};
-use crate::extent::{Extent, Filed, decoder};
+use crate::extent::Extent;
 use crate::foreign::Foreign;
 use crate::frames::Frames;
 use crate::keys::Family;
@@ -173,10 +173,7 @@ impl Store {
 
     /// Returns the extents of `segment` in order. Skips extents with an unreadable header.
     pub fn extents(&self, segment: &SegmentId) -> Result<Vec<Extent>, ReadError> {
-        let decoder = &mut decoder()?;
-        let filed = self.db().view().filed(segment)?;
-        let described = filed.iter().filter_map(|(id, value)| Filed::decode(*id, value, decoder).ok()?.describe().ok());
-        Ok(described.collect())
+        self.db().view().described(segment)
     }
 
     /// Returns the extent `id` in the format that peers exchange, after verifying all of it.
@@ -372,8 +369,16 @@ impl Store {
         Ok(())
     }
 
-    /// Frees the space of the write-ahead log and of sealed batches, if that is quick. Call this before a clean stop.
+    /// Saves the summaries of segments that have not changed for `quiet`, for at most about a second. Returns whether more may
+    /// be due. Does nothing before format 7.
+    pub fn summarize(&self, quiet: std::time::Duration) -> Result<bool, WriteError> {
+        self.db().summarize(quiet)
+    }
+
+    /// Saves summaries, and frees the space of the write-ahead log and of sealed batches, as far as that is quick.
+    /// Call this before a clean stop.
     pub fn shrink(&self) -> Result<(), WriteError> {
+        self.summarize(std::time::Duration::ZERO)?;
         self.db().shrink_before_stop()
     }
 

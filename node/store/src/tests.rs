@@ -19,5 +19,6 @@ mod quiet;
 mod restores;
 mod salvage;
 mod scans;
+mod summaries;
 mod tails;
 mod world;

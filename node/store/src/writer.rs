@@ -161,7 +161,7 @@ impl<'a> Group<'a> {
             db.tail_times.note(segment, *seq, Times { first: *first, last: *last });
         }
         let segments = self.new.iter().map(|packed| packed.segment);
-        db.known_extents.change(Change::Append, segments, || db.write_built(&build))?;
+        db.write_segments(Change::Append, segments, &build)?;
         Counters::add(&db.counters.commit_groups, 1);
         for packed in &self.new {
             Counters::add(&db.counters.batches, 1);

@@ -186,6 +186,17 @@ pub struct LedgerSummary {
     pub totals: Sizes,
 }
 
+/// What a store saves of a quiet segment, so that a start reads neither its ledger nor its headers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SegmentSummary {
+    /// The root of the Merkle tree.
+    pub root: Digest,
+    /// The size of all batches together.
+    pub totals: Sizes,
+    /// The size of the extents on disk.
+    pub sealed_bytes: u64,
+}
+
 /// A ledger in memory, or its summary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Shelved {

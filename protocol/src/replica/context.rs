@@ -11,7 +11,7 @@ use super::classes::Classes;
 use super::interface::{Event, Output};
 use super::sure_time::SureTime;
 use crate::archive::Hour;
-use crate::config::Config;
+use crate::config::{Config, REPAIR_UNLIMITED};
 use crate::id::{Boot, JournalId, NodeId};
 use crate::message::{Message, Salt};
 use crate::segment::{Class, SegmentId, Window};
@@ -43,6 +43,11 @@ const TIMERS: [Timer; 7] =
 /// Maximum capacity of an empty output queue. A larger queue is replaced by a new one.
 const OUTPUTS_KEPT: usize = 64;
 
+/// How long a node counts as crowded after the last sign.
+const CROWDED_FOR: Duration = Duration::from_secs(5);
+/// The rate of repair on a crowded node. A guess: a tenth of a gigabit link.
+const CROWDED_BYTES_PER_SECOND: u64 = 12 << 20;
+
 /// State that all parts of the state machine share.
 pub(super) struct Context {
     pub(super) id: NodeId,
@@ -51,6 +56,8 @@ pub(super) struct Context {
     pub(super) now: Now,
     pub(super) sure: SureTime,
     pub(super) classes: Classes,
+    /// When pushes last arrived faster than this node stored them.
+    pub(super) crowded_at: Option<Instant>,
     rng: ChaCha8Rng,
     outputs: VecDeque<Output>,
     /// When each timer is due, in the order of [`TIMERS`].
@@ -63,7 +70,7 @@ impl Context {
         let mut timers = [None; TIMERS.len()];
         timers[Timer::Tick as usize] = Some(Instant::default());
         let (now, sure, classes, outputs) = Default::default();
-        Self { id, boot, config, now, sure, classes, rng, outputs, timers }
+        Self { id, boot, config, now, sure, classes, crowded_at: None, rng, outputs, timers }
     }
 
     /// Returns the id of the journal that this node has been writing since its start.
@@ -178,6 +185,12 @@ impl Context {
     /// Returns the latest time that a correct clock of a peer can show.
     pub(super) fn peer_time_max(&self) -> Timestamp {
         self.certain().saturating_add(self.config.clock_skew_max)
+    }
+
+    /// Returns the bytes per second to which repair must slow down now, unless an operator has chosen a rate.
+    pub(super) fn crowded_rate(&self) -> Option<u64> {
+        let is_crowded = self.crowded_at.is_some_and(|at| self.ago(at) < CROWDED_FOR);
+        (is_crowded && self.config.repair_bytes_per_second == REPAIR_UNLIMITED).then_some(CROWDED_BYTES_PER_SECOND)
     }
 
     /// Returns the time since `earlier`.

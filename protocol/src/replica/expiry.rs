@@ -21,6 +21,7 @@ use super::members::{CLOCK_TOLD_LATELY, Members};
 use super::saved::Saved;
 use super::segments::Segments;
 use super::sure_time::{KeptTime, SureTime};
+use super::totals::Contents;
 use crate::codec;
 use crate::segment::{Class, SegmentId, Window};
 use crate::time::{Now, Timestamp};
@@ -177,7 +178,8 @@ impl Expiry {
         if self.awaits_peers(context, members) {
             return Some(Vec::new());
         }
-        let expired = segments.iter().map(|(id, _)| *id).filter(|id| self.is_expired(context, id));
+        let old = segments.select(|contents| self.may_be_expiring(context, contents));
+        let expired = old.map(|(id, _)| *id).filter(|id| self.is_expired(context, id));
         Some(expired.filter(|id| !awaits_proof(context, id)).collect())
     }
 
@@ -318,6 +320,12 @@ impl Expiry {
     /// Tells whether a segment may have expired on another node.
     pub(super) fn is_expiring(&self, context: &Context, segment: &SegmentId) -> bool {
         self.expires(context, segment).saturating_sub(context.config.clock_skew_max) <= context.certain()
+    }
+
+    /// Returns false if no segment of a window [is expiring](Self::is_expiring).
+    pub(super) fn may_be_expiring(&self, context: &Context, contents: &Contents) -> bool {
+        let mut samples = contents.classes.iter().map(|class| &class.sample);
+        samples.any(|id| self.is_expiring(context, id) || is_misdated(context, id.window))
     }
 
     /// Returns the shorter retention that has been configured, and what it will delete; none if there is no such

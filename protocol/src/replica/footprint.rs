@@ -22,7 +22,7 @@ impl Replica {
         let passing = |name, now: u64, most| Size { name, now, most, passes: true };
         let (appends, waiting, waiting_most) = self.journal.sizes();
         let (frames, frame_bytes, frame_bytes_most, extents) = self.receiving.sizes();
-        let (fetching, fetching_most) = self.fetches.size();
+        let (fetching, fetching_most) = self.fetches.size(&self.context);
         let (serving, serving_most) = self.serving.longest();
         let (transfers, push_bytes) = self.push.sizes();
         let push_most = self.context.config.push_window_bytes + EXTENT_BYTES_MAX;
@@ -42,6 +42,11 @@ impl Replica {
             passing("segments to check for erased records", self.erasures.len() as u64, u64::MAX),
             Size { name: "opinions", now: opinions as u64, most: opinions_most as u64, passes: false },
         ]
+    }
+
+    /// Tells whether the totals that the node keeps of its windows, and its list of unfinished pushes, are current.
+    pub fn are_totals_current(&self) -> bool {
+        self.facts().are_totals_current() && self.push.lists_all_open(self.facts())
     }
 
     /// Enables or disables mechanisms such as handover. Only the simulator does this.

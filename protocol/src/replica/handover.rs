@@ -7,11 +7,63 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::context::Context;
+use super::progress::Progress;
 use super::scope::Scope;
 use super::segments::Segment;
+use super::show::show;
 use crate::id::NodeId;
-use crate::message::SEGMENTS_MAX;
+use crate::message::Intent;
 use crate::segment::SegmentId;
+
+/// How far the handover is.
+#[derive(Debug, Default)]
+pub(super) struct Handover {
+    /// The first segment of the next turn.
+    next: Option<SegmentId>,
+    pub(super) progress: Progress,
+}
+
+impl Handover {
+    /// Chooses the segments about which holders may be asked now. However many there are, each gets its turn before half
+    /// the lifetime of a confirmation is over, so that all confirmations can be valid at the same time.
+    pub(super) fn next_turn(&mut self, context: &Context, ids: &[SegmentId], must_confirm_all: bool) -> Asks {
+        let turns = if must_confirm_all { TURNS_TO_LEAVE } else { TURNS };
+        let count = ids.len().div_ceil(turns).max(context.config.pages.segments);
+        let first = ids.partition_point(|id| Some(*id) < self.next);
+        let first = if count >= ids.len() || first == ids.len() { 0 } else { first };
+        self.next = ids.get(first + count).copied();
+        Asks { from: ids.get(first).copied(), before: self.next, lists: BTreeMap::new() }
+    }
+}
+
+/// The questions to holders in one turn.
+pub(super) struct Asks {
+    from: Option<SegmentId>,
+    before: Option<SegmentId>,
+    lists: BTreeMap<NodeId, Vec<SegmentId>>,
+}
+
+impl Asks {
+    pub(super) fn is_turn_of(&self, id: SegmentId) -> bool {
+        (self.from <= Some(id) && self.before.is_none_or(|before| id < before)) || planted!(OldestAskedFirst)
+    }
+
+    /// Lets `holder` confirm a segment whose turn it is, unless the holder was asked about it a moment ago.
+    pub(super) fn add(&mut self, context: &Context, (id, segment): (SegmentId, &mut Segment), holder: NodeId) {
+        let is_full = |list: &Vec<SegmentId>| list.len() >= context.config.pages.segments;
+        if planted!(OldestAskedFirst) && self.lists.get(&holder).is_some_and(is_full) {
+            return;
+        }
+        if self.is_turn_of(id) && segment.asked(holder).is_none_or(|at| context.ago(at) >= ASK_AGAIN) {
+            segment.note_asked(holder, context.now.instant);
+            self.lists.entry(holder).or_default().push(id);
+        }
+    }
+
+    pub(super) fn send(self, scope: &mut Scope<'_>, intent: Intent) {
+        self.lists.into_iter().for_each(|(holder, segments)| show(scope, holder, segments, intent));
+    }
+}
 
 /// What this node should do with its copy of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +82,7 @@ pub(super) fn judge(
     scope: &mut Scope<'_>,
     id: SegmentId,
     is_changing: impl Fn(&SegmentId) -> bool,
-    asks: &mut BTreeMap<NodeId, Vec<SegmentId>>,
+    asks: &mut Asks,
 ) -> Verdict {
     let (facts, order) = (scope.facts(), scope.facts().order(&id));
     let (holders, is_leaving) = (order.holders(), facts.members.is_leaving_itself());
@@ -68,7 +120,7 @@ pub(super) fn judge(
         are_all_equal &= !is_older(lately);
         // Renew confirmations after half of their lifetime, so that all of them can be valid at the same time.
         if is_older(lately / 2) {
-            ask_to_confirm(context, (id, &mut *segment), holder, asks);
+            asks.add(context, (id, &mut *segment), holder);
         }
     }
     if are_all_equal { Verdict::Drop } else { Verdict::Wait }
@@ -85,20 +137,10 @@ pub(super) fn linger(scope: &mut Scope<'_>, id: &SegmentId, verdict: Verdict) ->
     if must_linger && scope.context.ago(since) < LINGER { Verdict::Wait } else { verdict }
 }
 
-/// Adds a segment to the list that `holder` must confirm, unless the holder was asked about it a moment ago.
-pub(super) fn ask_to_confirm(
-    context: &Context,
-    (id, segment): (SegmentId, &mut Segment),
-    holder: NodeId,
-    asks: &mut BTreeMap<NodeId, Vec<SegmentId>>,
-) {
-    let list = asks.entry(holder).or_default();
-    if list.len() < SEGMENTS_MAX && segment.asked(holder).is_none_or(|at| context.ago(at) >= ASK_AGAIN) {
-        segment.note_asked(holder, context.now.instant);
-        list.push(id);
-    }
-}
-
+/// Maximum ticks in which all surplus segments have their turn.
+const TURNS: usize = 4;
+/// The same for a node that leaves or stops.
+const TURNS_TO_LEAVE: usize = 8;
 /// Number of holders that must confirm a segment if a leaving node skips one. The loss of one disk must not lose records.
 const CONFIRMATIONS_TO_LEAVE_MIN: usize = 2;
 /// How long a released segment is kept after its holders have it. Much longer than a coordinator waits for a survey.

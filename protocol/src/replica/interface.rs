@@ -11,7 +11,7 @@ use crate::archive::{Hour, Outcome, Reading, Step};
 use crate::batch::BatchFrame;
 use crate::deletion::{Deletion, ErasureRows};
 use crate::id::{Boot, NodeId};
-use crate::ledger::LedgerEntry;
+use crate::ledger::{LedgerEntry, SegmentSummary};
 use crate::mesh_settings::MeshSettings;
 use crate::message::Message;
 use crate::policy::{PolicyRow, PolicyTable};
@@ -166,6 +166,8 @@ pub enum Input {
         /// Size of its extents on disk.
         bytes: u64,
     },
+    /// Pushes arrive faster than this node stores them. Repair slows down for a few seconds.
+    Crowded,
     /// How much room the running members have. Without this input, only a full disk counts as a lack of room.
     Room {
         /// By how many percent the data can grow on the member that has the least room.
@@ -368,6 +370,8 @@ pub enum Persistent {
     Absences,
     /// [`Recovered::requests`].
     Requests,
+    /// [`Recovered::scrub`].
+    Scrub,
 }
 
 /// Whether a node's store can write.
@@ -522,6 +526,8 @@ pub struct Recovered {
     pub absences: Bytes,
     /// The last durable [`Persistent::Requests`]: how far each delete request has come. Empty after an older release.
     pub requests: Bytes,
+    /// The last durable [`Persistent::Scrub`]: how far the scrub has come.
+    pub scrub: Bytes,
     /// All segments in the store.
     pub segments: Vec<RecoveredSegment>,
 }
@@ -535,8 +541,8 @@ pub struct RecoveredSegment {
     pub held: SeqSet,
     /// The extents of the segment.
     pub extents: Vec<ExtentId>,
-    /// Uncompressed size of the batches that are not in extents.
-    pub tail_raw_bytes: u64,
+    /// The summary, if the store has a current one. Otherwise, the node loads the ledger.
+    pub summary: Option<SegmentSummary>,
 }
 
 #[cfg(test)]

@@ -98,7 +98,9 @@ impl Replica {
         let registered = self.offloaded(&TimeRange { start: Timestamp::MIN, end: Timestamp::MAX }).hours.into_iter();
         let mut hours =
             BTreeMap::from_iter(registered.map(|(hour, count)| (hour, Expected { count, ..Expected::default() })));
-        for (id, segment) in self.archived_segments().filter(|(_, segment)| !segment.archived.listed.is_empty()) {
+        for (id, segment) in
+            self.segments.iter().filter(|(id, it)| self.is_archived(id) && !it.archived.listed.is_empty())
+        {
             hours.entry(Hour::of(id)).or_default().listed.insert(*id, segment.archived.listed.clone());
         }
         hours
@@ -134,10 +136,13 @@ impl Replica {
             return;
         }
         let now = self.context.now.instant;
-        let Self { context, segments, .. } = self;
-        for (id, segment) in segments.iter_mut() {
-            let waits = context.is_archived(id.class()) && !segment.archived.listed.is_superset(&segment.held);
-            segment.archived.waiting_since = segment.archived.waiting_since.or(Some(now)).filter(|_| waits);
+        let waits = |id: &SegmentId, segment: &Segment| {
+            self.context.is_archived(id.class()) && !segment.archived.listed.is_superset(&segment.held)
+        };
+        let changed = self.unfinished().filter(|(id, it)| waits(id, it) != it.archived.waiting_since.is_some());
+        for id in Vec::from_iter(changed.map(|(id, _)| *id)) {
+            let Some(segment) = self.segments.find_mut(&id) else { continue };
+            segment.archived.waiting_since = segment.archived.waiting_since.xor(Some(now));
         }
         self.archiving.postponed.retain(|_, until| *until > now);
         if self.context.ago(self.archiving.offloaded_at) >= OFFLOAD_EVERY {
@@ -344,21 +349,36 @@ impl Replica {
         let rows = register_rows(&mut self.context, self.policies.table());
         let (context, register) = (&self.context, &self.context.classes.archive.register);
         // An hour can lose its entry, and then get a longer term. Reading it back again restores the entry.
-        for (id, segment) in self.segments.iter_mut().filter(|(_, segment)| segment.archived.verified.is_some()) {
-            let is_lost = register.entry(Hour::of(id)).batches == 0 && !has_outlived(context, Hour::of(id));
-            segment.archived.verified.take_if(|_| is_lost && !planted!(RegisterSkipped));
+        let is_lost =
+            |id: &SegmentId| register.entry(Hour::of(id)).batches == 0 && !has_outlived(context, Hour::of(id));
+        let lost = self.unfinished().filter(|(id, segment)| segment.archived.verified.is_some() && is_lost(id));
+        for id in Vec::from_iter(lost.map(|(id, _)| *id).filter(|_| !planted!(RegisterSkipped))) {
+            self.segments.find_mut(&id).into_iter().for_each(|segment| segment.archived.verified = None);
         }
         if !rows.is_empty() {
             self.policies.change(&mut self.context, &self.members, &rows);
         }
     }
 
-    /// Returns the unexpired segments of the classes with an archive.
+    /// Returns the segments of the windows in which something may have to be uploaded, read back or offloaded.
+    fn unfinished(&self) -> impl Iterator<Item = (&SegmentId, &Segment)> {
+        self.segments.select(|contents| {
+            let mut archived = contents.classes.iter().filter(|it| self.context.is_archived(it.sample.class()));
+            contents.is_archiving || archived.any(|class| class.has_unlisted || self.is_due(&class.sample))
+        })
+    }
+
+    /// Returns those of them that belong into the archive.
     fn archived_segments(&self) -> impl Iterator<Item = (&SegmentId, &Segment)> {
-        let context = &self.context;
-        let has_expired =
-            |hour: Hour| is_past(context, hour.class, hour.window) || context.classes.has_left_archive(hour);
-        self.segments.iter().filter(move |(id, _)| context.is_archived(id.class()) && !has_expired(Hour::of(id)))
+        self.unfinished().filter(|(id, _)| self.is_archived(id))
+    }
+
+    /// Tells whether a segment is unexpired, and its class has an archive.
+    fn is_archived(&self, id: &SegmentId) -> bool {
+        let (context, hour) = (&self.context, Hour::of(id));
+        context.is_archived(hour.class)
+            && !is_past(context, hour.class, hour.window)
+            && !context.classes.has_left_archive(hour)
     }
 
     /// Tells whether a segment needs no step now.

@@ -10,9 +10,11 @@ use serde::{Deserialize, Serialize};
 use super::Replica;
 use super::expiry::is_past_elsewhere;
 use super::interface::DiskState;
+use super::progress::Remaining;
 use super::shedding::{Pressure, ROOM_PERCENT, SHORT_PERCENT, Shedding};
 use crate::member::{MemberRow, MemberState};
 use crate::placement;
+use crate::segment::SegmentId;
 use crate::time::Instant;
 use crate::version::Versions;
 
@@ -49,6 +51,8 @@ pub struct BalanceStatus {
     pub shed_percent: u8,
     /// Size of the segments that the node has without being their holder, unless they have expired for the holders.
     pub moving_bytes: u64,
+    /// The batches that this node hands over, and that their holders have not confirmed yet.
+    pub handover: Remaining,
     /// Whether the disk is short, and the node cannot move more data to others.
     pub is_stuck: bool,
 }
@@ -70,6 +74,7 @@ impl Replica {
             has_released: self.members.mine().has_released(),
             shed_percent: placement::percent(pressure.shed),
             moving_bytes: self.surplus_and_all_bytes().0,
+            handover: self.handover.progress.remaining(self.context.now.instant),
             is_stuck: has_others && self.placed_disk_percent() >= SHORT_PERCENT && !pressure.must_shed(),
         }
     }
@@ -140,13 +145,10 @@ impl Replica {
 
     fn held(&self) -> Held {
         let mut held = Held::default();
-        for (id, segment) in self.segments.iter() {
-            if id.origin() == self.context.id {
-                held.own_segments += 1;
-                held.own_raw_bytes += segment.sizes().raw_bytes;
-            } else {
-                held.others_raw_bytes += segment.sizes().raw_bytes;
-            }
+        for (_, placed) in self.facts().placed() {
+            held.own_segments += placed.own_segments;
+            held.own_raw_bytes += placed.own_raw_bytes;
+            held.others_raw_bytes += placed.others_raw_bytes;
         }
         held
     }
@@ -207,12 +209,11 @@ impl Replica {
     /// Returns the size of the copies that will move to their holders, and that of all segments. Holders refuse a segment
     /// that has expired for them, so it stays here for as long as this node doubts its clock.
     fn surplus_and_all_bytes(&self) -> (u64, u64) {
-        self.segments.iter().fold((0, 0), |(surplus, all), (id, segment)| {
-            let (bytes, is_holder) =
-                (segment.disk_bytes(), self.facts().holders(id, segment).contains(&self.context.id));
-            let stays = is_holder || is_past_elsewhere(&self.context, id.class(), id.window);
-            (surplus + if stays { 0 } else { bytes }, all + bytes)
-        })
+        let (facts, context) = (self.facts(), &self.context);
+        let moves =
+            |id: &SegmentId| !facts.is_holder(id, context.id) && !is_past_elsewhere(context, id.class(), id.window);
+        let moving = self.surplus().into_iter().filter(moves).filter_map(|id| self.segments.find(&id));
+        (moving.map(|segment| segment.disk_bytes()).sum(), self.stored_bytes())
     }
 }
 

@@ -118,7 +118,10 @@ impl Replica {
     /// Returns the segments whose extents have changed since the last [`Input::Measured`](super::Input::Measured), each
     /// with its number of sealed batches.
     pub fn unmeasured(&self) -> impl Iterator<Item = (SegmentId, u64)> {
-        let changed = self.segments.iter().filter(|(_, segment)| segment.measured_batches != segment.sealed.len());
+        let changed = self
+            .segments
+            .select(|it| it.has_unmeasured)
+            .filter(|(_, segment)| segment.measured_batches != segment.sealed.len());
         changed.map(|(id, segment)| (*id, segment.sealed.len()))
     }
 
@@ -132,7 +135,8 @@ impl Replica {
     pub(super) fn tick_classes(&mut self) {
         let oldest = &mut self.context.classes.oldest_held;
         oldest.clear();
-        for (id, _) in self.segments.iter().filter(|(id, _)| id.class() != Class::DEFAULT) {
+        let samples = self.segments.contents().flat_map(|(_, contents)| &contents.classes).map(|class| class.sample);
+        for id in samples.filter(|id| id.class() != Class::DEFAULT) {
             oldest.entry(id.class()).or_insert(id.window);
         }
         if self.share.count_notice(&self.context) {
@@ -213,7 +217,7 @@ impl Replica {
     pub(super) fn budget_percent(&self) -> u32 {
         let percents = self.context.classes.defined().filter_map(|Definition { class, .. }| {
             let budget = self.context.classes.terms(*class).budget_bytes?;
-            let bytes: u64 = self.counted(*class, Counted::Placed).map(|(_, bytes)| bytes).sum();
+            let bytes = self.placed_bytes(*class);
             Some(u32::try_from(bytes.saturating_mul(100) / budget.max(1)).unwrap_or(u32::MAX))
         });
         percents.max().unwrap_or(0)
@@ -221,7 +225,7 @@ impl Replica {
 
     /// Returns the first window that the budget lets this node keep, or none if it can keep all.
     fn first_within(&self, class: Class, terms: Terms, counted: Counted) -> Option<Window> {
-        let (budget, mut sum) = (terms.budget_bytes?, 0);
+        let (budget, mut sum) = (terms.budget_bytes.filter(|budget| self.placed_bytes(class) > *budget)?, 0);
         // The present hour and the one before stay, so that a class always accepts and shows new records.
         let protected = Window::of(self.context.certain().saturating_sub(Window::LENGTH));
         let (id, _) = self.counted(class, counted).find(|(id, bytes)| {
@@ -244,9 +248,15 @@ impl Replica {
         };
         let own =
             within.filter(move |(id, segment)| self.facts().holders(id, segment).contains(&me) && counts(id, segment));
-        // A measurement is too large if damaged batches were removed since.
-        let valid = own.filter(|(_, segment)| segment.measured_batches <= segment.sealed.len());
+        let valid = own.filter(|(_, segment)| segment.is_measurement_valid());
         valid.map(|(id, segment)| (*id, segment.sealed_bytes))
+    }
+
+    /// Returns the size of all segments of a class that can count against its budget.
+    fn placed_bytes(&self, class: Class) -> u64 {
+        let now = Window::of(self.context.certain());
+        let sizes = self.facts().placed().flat_map(|(_, placed)| &placed.sealed_bytes);
+        sizes.filter(|(id, _)| id.class() == class && id.window <= now).map(|(_, bytes)| bytes).sum()
     }
 
     fn class_status(&self, name: &str, definition: Option<&Definition>) -> ClassStatus {
@@ -264,7 +274,7 @@ impl Replica {
             let after = left.into_iter().chain(shorter.map(|shorter| shorter.after)).min().unwrap_or_default();
             PendingTerms { terms, after, deleted_bytes }
         });
-        let bytes = self.counted(class, Counted::Placed).map(|(_, bytes)| bytes).sum();
+        let bytes = self.placed_bytes(class);
         let exceeded = applied.budget_bytes.filter(|_| self.first_within(class, applied, Counted::Placed).is_some());
         let counts_all = self.is_placement_confirmed(class) || applied.archive.is_some();
         let notice = self.share.notice_left(context).filter(|_| !counts_all);

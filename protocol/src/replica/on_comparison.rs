@@ -44,6 +44,11 @@ impl Replica {
         }
     }
 
+    pub(super) fn on_same(&mut self, from: NodeId, salt: Salt) {
+        self.refill.forget(from);
+        self.rounds.on_same(scope!(self), from, salt);
+    }
+
     pub(super) fn on_later(&mut self, from: NodeId, salt: Salt) {
         if let Some(stop) = &mut self.stop {
             stop.note_unwilling(&self.context, from);
@@ -52,7 +57,7 @@ impl Replica {
     }
 
     pub(super) fn on_differ(&mut self, from: NodeId, salt: Salt, level: Level) {
-        self.rounds.on_differ(&self.context, from, salt);
+        self.rounds.on_differ(scope!(self), from, salt, &level);
         let answer = differences::answer(self.facts(), from, salt, &level);
         if let Some(level) = answer.level {
             self.context.send(from, Message::Differ { salt, level });
@@ -152,7 +157,11 @@ impl Replica {
         }
         self.missing.forget(&id);
         let wanted = wanted.difference(&self.receiving.underway(&id));
-        if self.fetches.fetch(&self.context, from, id, &wanted) {
+        let is_new = match is_handoff || !damaged.is_empty() {
+            true => self.fetches.fetch(&self.context, from, id, &wanted),
+            false => self.fetches.queue(&self.context, from, id, &wanted),
+        };
+        if is_new {
             self.rounds.note_progress(&self.context, from);
         }
     }

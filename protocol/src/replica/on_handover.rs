@@ -1,13 +1,9 @@
 //! Hands over segments that this node need not keep, and deletes expired ones.
 
-use std::collections::BTreeMap;
-
 use super::Replica;
 use super::handover::{Verdict, judge, linger};
 use super::interface::Event;
 use super::shedding::SHORT_PERCENT;
-use super::show::show;
-use crate::id::NodeId;
 use crate::member::{Mark, MemberState};
 use crate::message::Intent;
 use crate::segment::{Class, SegmentId};
@@ -31,9 +27,10 @@ impl Replica {
         if is_leaving && !self.members.has_others() {
             return;
         }
-        let mut asks: BTreeMap<NodeId, Vec<SegmentId>> = BTreeMap::new();
+        let (surplus, mut waiting) = (self.surplus(), 0);
+        let mut asks = self.handover.next_turn(&self.context, &surplus, is_leaving);
         let mut is_handed_over = self.segments.is_loaded() && self.journal.is_stored();
-        for id in self.surplus() {
+        for id in surplus {
             let is_changing = |id: &SegmentId| !self.receiving.underway(id).is_empty() || self.journal.is_storing(id);
             let is_unfinished = !is_leaving && self.members.mine().has_released() && self.is_unfinished(&id);
             // Only the present journal is pushed. The holders get the batches of earlier ones by the handover.
@@ -44,14 +41,13 @@ impl Replica {
             let verdict = if is_unfinished { Verdict::Wait } else { verdict };
             match if is_leaving { verdict } else { linger(scope!(self), &id, verdict) } {
                 Verdict::Keep => {}
-                Verdict::Wait => is_handed_over = false,
+                Verdict::Wait => (is_handed_over, waiting) = (false, waiting + self.segments.held(&id).len()),
                 Verdict::Drop if is_leaving => {}
                 Verdict::Drop => self.drop_segment(id, Event::Dropped { segment: id, expired: false }),
             }
         }
-        for (holder, segments) in asks {
-            show(scope!(self), holder, segments, Intent::Drop);
-        }
+        asks.send(scope!(self), Intent::Drop);
+        self.handover.progress.note(self.context.now.instant, waiting);
         if is_leaving && is_handed_over {
             // The mark tells the other nodes that segments may have lost a copy.
             let may_have_skipped =
@@ -64,8 +60,9 @@ impl Replica {
     }
 
     /// Returns the segments of which this node is no holder, or was none at the last tick.
-    fn surplus(&self) -> Vec<SegmentId> {
-        let surplus = self.segments.iter().filter(|(id, segment)| {
+    pub(super) fn surplus(&self) -> Vec<SegmentId> {
+        let windows = self.facts().placed().filter(|(_, placed)| placed.has_surplus);
+        let surplus = windows.flat_map(|(window, _)| self.segments.in_window(window)).filter(|(id, segment)| {
             segment.confirmed_since.is_some() || !self.facts().holders(id, segment).contains(&self.context.id)
         });
         surplus.map(|(id, _)| *id).collect()
@@ -124,13 +121,6 @@ impl Replica {
 
     /// Tells whether everything that this node wrote before its present start has all its copies.
     pub(super) fn is_settled(&self) -> bool {
-        let (facts, me) = (self.facts(), self.context.id);
-        let mut earlier =
-            self.segments.iter().filter(|(id, _)| id.origin() == me && id.journal != self.context.journal());
-        self.rounds.knows_earlier_journals(&self.members)
-            && earlier.all(|(id, segment)| {
-                let mut others = facts.holders(id, segment).iter().filter(|node| **node != me);
-                segment.quarantined.is_empty() && others.all(|node| segment.is_equal_at(&self.members, *node))
-            })
+        self.rounds.knows_earlier_journals(&self.members) && self.facts().placed().all(|(_, it)| !it.has_unsettled)
     }
 }

@@ -28,7 +28,12 @@ impl Replica {
 
     /// Handles what gossip says about a peer. Tells whether the set of nodes that can take batches may have changed.
     fn on_peer(&mut self, node: NodeId, seen: Peer) -> bool {
+        let boot = self.members.boot(node);
         let heard = self.members.hear(&mut self.context, node, seen);
+        if self.members.boot(node) != boot {
+            self.segments.forget_totals();
+            self.push.reopen_all();
+        }
         self.deletions.hear(&self.members, node);
         self.policies.hear(&self.members, node);
         match heard.change {
@@ -51,9 +56,8 @@ impl Replica {
         self.push.on_gone(&self.context, node);
         self.fetches.give_up(node);
         let mut partners = BTreeSet::new();
-        let newest: Vec<_> =
-            self.segments.iter().rev().filter(|(id, _)| id.origin() == node).map(|(id, _)| *id).collect();
-        for id in newest.into_iter().take(NEWEST_COMPARED) {
+        let newest = self.segments.iter().rev().filter(|(id, _)| id.origin() == node).map(|(id, _)| *id);
+        for id in newest.take(NEWEST_COMPARED) {
             let order = self.facts().order(&id);
             partners.extend(order.holders().iter().copied().filter(|holder| self.members.is_live(*holder)));
         }

@@ -34,6 +34,7 @@ impl Replica {
             Persistent::Share => self.share.saved.on_written(&self.context, outcome.is_ok()),
             Persistent::Absences => self.members.on_absences_persisted(&self.context, outcome.is_ok()),
             Persistent::Requests => self.requests.saved.on_written(&self.context, outcome.is_ok()),
+            Persistent::Scrub => self.scrub.saved.on_written(&self.context, outcome.is_ok()),
             Persistent::Deletions => self.deletions.on_persisted(&mut self.context, outcome.is_ok()),
         }
     }

@@ -1,14 +1,11 @@
 //! The steps of a clean stop.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::Replica;
 use super::context::Timer;
-use super::handover::ask_to_confirm;
 use super::interface::Output;
-use super::show::show;
 use super::stop::{Step, Stopping};
 use crate::id::NodeId;
 use crate::member::{Mark, MemberRow, MemberState};
@@ -51,6 +48,7 @@ impl Replica {
         let live: Vec<_> = self.members.live().collect();
         live.into_iter().for_each(|node| self.rounds.start_soon(&mut self.context, node, Duration::ZERO));
         self.announce_stop();
+        self.scrub.persist(&mut self.context);
     }
 
     /// Tells other members that this node is stopping. Otherwise, members that stop at the same time would wait for it.
@@ -131,9 +129,9 @@ impl Replica {
     /// Ignores confirmations from before the stop, because the peer may have dropped the segment since then. Stopping
     /// nodes do not confirm anything, so two of them cannot rely on each other.
     fn ask_for_confirmations(&mut self, leaving: Option<Copies>) -> Progress {
-        let mut asks: BTreeMap<NodeId, Vec<SegmentId>> = BTreeMap::new();
         let mut progress = Progress { copies: usize::MAX, unsent: None };
         let ids = self.segments.ids();
+        let mut asks = self.handover.next_turn(&self.context, &ids, true);
         let shows_segments = self.stop.as_ref().is_some_and(|stop| stop.shows_segments(&self.context, ids.len()));
         for id in ids {
             let Some(segment) = self.segments.find(&id) else { continue };
@@ -148,17 +146,15 @@ impl Replica {
             let copies = confirmed.iter().filter(|node| self.members.has_weight(**node)).count();
             progress.copies = progress.copies.min(copies);
             let lacking = leaving.map_or(usize::from(confirmed.is_empty()), |need| need.wanted.saturating_sub(copies));
-            if lacking == 0 || !shows_segments {
+            if lacking == 0 || !shows_segments || !asks.is_turn_of(id) {
                 continue;
             }
             let chosen = self.choose_takers(&id, &confirmed, leaving.map(|_| lacking));
             let Some(segment) = self.segments.find_mut(&id) else { continue };
-            chosen.into_iter().for_each(|node| ask_to_confirm(&self.context, (id, &mut *segment), node, &mut asks));
+            chosen.into_iter().for_each(|node| asks.add(&self.context, (id, &mut *segment), node));
         }
-        for (node, segments) in asks {
-            let boot = self.context.boot;
-            show(scope!(self), node, segments, Intent::Handoff(boot));
-        }
+        let boot = self.context.boot;
+        asks.send(scope!(self), Intent::Handoff(boot));
         progress
     }
 

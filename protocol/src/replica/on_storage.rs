@@ -9,6 +9,7 @@ use super::Replica;
 use super::context::Timer;
 use super::expiry::is_past;
 use super::interface::{Append, DiskState, Event, Output, Purpose, StoreFailure, StoredBatch};
+use super::scope::Scope;
 use super::serve::Request;
 use super::show::seek_quarantined;
 use crate::batch::BatchFrame;
@@ -53,7 +54,7 @@ impl Replica {
     }
 
     fn on_arrived(&mut self, from: NodeId, segment: &SegmentId, seqs: &SeqSet, bytes: u64) {
-        let requested = self.fetches.on_arrived(&self.context, from, segment, seqs);
+        let requested = self.fetches.on_arrived(&self.context, from, (segment, seqs), bytes);
         if requested > 0 {
             self.rounds.note_received(&self.context, from, requested, bytes);
         }
@@ -96,6 +97,7 @@ impl Replica {
     fn on_durable(&mut self, batch: &StoredBatch, grows_tail: bool) {
         let id = batch.segment;
         self.missing.forget(&id);
+        self.push.reopen(id);
         if grows_tail {
             self.seals.on_grown(scope!(self), &self.receiving, id, u64::from(batch.entry.raw_bytes));
         }
@@ -230,7 +232,7 @@ impl Replica {
     pub(super) fn tick_scrub(&mut self) {
         self.scrub.tick(&mut self.context, &self.segments);
         if self.scrub.must_seek(&self.context) {
-            for (id, _) in self.segments.iter().filter(|(_, segment)| segment.holds_damaged()) {
+            for (id, _) in self.segments.select(|it| it.has_damaged).filter(|(_, segment)| segment.holds_damaged()) {
                 self.scrub.on_suspect(&self.context, &self.segments, *id);
             }
             seek_quarantined(scope!(self));
@@ -250,6 +252,10 @@ impl Replica {
         }
         self.push.send(scope!(self), &self.journal);
         self.receiving.tell(&mut self.context, &self.segments);
+        match self.disk.is_writable() {
+            true => self.fetches.fetch_queued(Scope::facts(scope!(self)), &self.receiving),
+            false => self.fetches.clear_queue(),
+        }
         self.fetches.ask(&mut self.context);
     }
 }

@@ -13,9 +13,8 @@ use self::sending::{Lane, Transfer};
 use super::context::{Context, Timer};
 use super::expiry::is_past_elsewhere;
 use super::journal::Journal;
-use super::members::Members;
 use super::peer_map::PeerMap;
-use super::scope::Facts;
+use super::scope::{Facts, Scope};
 use super::segments::Segment;
 use crate::id::NodeId;
 use crate::segment::{Class, SegmentId, Window};
@@ -29,6 +28,8 @@ mod sending;
 pub(super) struct Push {
     /// The segments of the present journal, until they expire.
     outgoing: BTreeMap<SegmentId, Outgoing>,
+    /// Those that may not be [finished](Push::is_finished). Frequent work visits only these.
+    open: BTreeSet<SegmentId>,
     lanes: BTreeMap<NodeId, Lane>,
     /// Segments for which this node must decide again which peers get the batches.
     changed: BTreeSet<SegmentId>,
@@ -55,11 +56,22 @@ impl Push {
     pub(super) fn on_appended(&mut self, segment: SegmentId) {
         self.outgoing.entry(segment).or_default();
         self.changed.insert(segment);
+        self.open.insert(segment);
+    }
+
+    /// Notes that a segment may no longer be finished.
+    pub(super) fn reopen(&mut self, segment: SegmentId) {
+        self.open.extend(self.outgoing.contains_key(&segment).then_some(segment));
+    }
+
+    pub(super) fn reopen_all(&mut self) {
+        self.open.extend(self.outgoing.keys());
     }
 
     /// Reacts to a change of the nodes that can accept batches.
     pub(super) fn on_ability_changed(&mut self) {
         self.ability_epoch += 1;
+        self.reopen_all();
         self.changed.extend(self.outgoing.keys().copied());
     }
 
@@ -84,6 +96,7 @@ impl Push {
     /// Forgets a segment that is dropped.
     pub(super) fn forget(&mut self, segment: &SegmentId) {
         self.changed.remove(segment);
+        self.open.remove(segment);
         let Some(outgoing) = self.outgoing.remove(segment) else { return };
         for (peer, transfer) in outgoing.transfers.iter() {
             if let Some(lane) = self.lanes.get_mut(peer) {
@@ -94,19 +107,48 @@ impl Push {
 
     /// Finds holders that have been away for so long that they need a stand-in. Asks peers again what they hold if they
     /// have not answered. Called once a second.
-    pub(super) fn tick(&mut self, context: &mut Context, members: &Members) {
-        if members.has_standin_change(context) {
+    pub(super) fn tick(&mut self, scope: &mut Scope<'_>) {
+        self.open = self.open().filter(|id| !self.is_finished(scope.facts(), id)).copied().collect();
+        if scope.members.has_standin_change(scope.context) {
             self.on_ability_changed();
         }
-        let mut transfers = self.outgoing.values().flat_map(|outgoing| outgoing.transfers.values());
-        if transfers.any(Transfer::is_asking) {
-            context.arm(Timer::Push, Duration::ZERO);
+        if self.open().flat_map(|id| self.outgoing[id].transfers.values()).any(Transfer::is_asking) {
+            scope.context.arm(Timer::Push, Duration::ZERO);
         }
+    }
+
+    /// Tells whether a segment is quiet, all its holders have it, and no peer that can answer is expected to.
+    fn is_finished(&self, facts: Facts<'_>, id: &SegmentId) -> bool {
+        let Outgoing { duties, transfers, .. } = &self.outgoing[id];
+        let is_busy =
+            |peer, transfer: &Transfer| transfer.len() > 0 || (transfer.is_asking() && facts.members.is_live(peer));
+        // A segment without another holder still lacks its second copy.
+        let may_be_alone = facts.context.config.copies == 1 || !facts.members.has_others();
+        (may_be_alone || facts.order(id).holders() != [facts.context.id])
+            && duties.iter().all(|(_, duty)| *duty == Duty::Holder)
+            && !transfers.iter().any(|(peer, transfer)| is_busy(*peer, transfer))
+            && facts.segments.find(id).is_none_or(|segment| self.is_quiet_and_copied(facts, id, segment))
+    }
+
+    fn is_quiet_and_copied(&self, facts: Facts<'_>, id: &SegmentId, segment: &Segment) -> bool {
+        let mut others = facts.holders(id, segment).iter().filter(|node| **node != facts.context.id);
+        facts.context.ago(segment.stored_at) >= facts.context.config.seal_after
+            && others.all(|node| self.is_replicated_to(facts, id, *node))
     }
 }
 
 /// What the other parts ask.
 impl Push {
+    /// Returns the segments of the present journal that may lack a copy, or may still grow.
+    pub(super) fn open(&self) -> impl Iterator<Item = &SegmentId> {
+        self.open.iter()
+    }
+
+    /// Tells whether [`Push::open`] has all segments that it must have.
+    pub(super) fn lists_all_open(&self, facts: Facts<'_>) -> bool {
+        self.outgoing.keys().all(|id| self.open.contains(id) || self.is_finished(facts, id))
+    }
+
     /// Returns the batches of a segment that still have to reach a peer, including those on their way.
     fn owed(&self, facts: Facts<'_>, journal: &Journal, segment: &SegmentId, peer: NodeId) -> SeqSet {
         // Send nothing from an expired segment: peers with correct clocks would refuse it.
@@ -138,7 +180,7 @@ impl Push {
     /// everything that it lacks.
     pub(super) fn owed_in_total(&self, facts: Facts<'_>, journal: &Journal, peer: NodeId) -> (u64, u64) {
         let mut total = (0, 0);
-        for (id, segment) in self.outgoing.keys().filter_map(|id| Some((id, facts.segments.find(id)?))) {
+        for (id, segment) in self.open().filter_map(|id| Some((id, facts.segments.find(id)?))) {
             let owed = match facts.holders(id, segment).contains(&peer) && peer != facts.context.id {
                 true => segment.held.difference(&segment.held_by(facts.members, peer)),
                 false => self.owed(facts, journal, id, peer),
@@ -177,10 +219,8 @@ impl Push {
             return BTreeMap::new();
         }
         let mut heads = BTreeMap::new();
-        for (id, segment) in self.outgoing.keys().filter_map(|id| Some((id, facts.segments.find(id)?))) {
-            let mut others = facts.holders(id, segment).iter().filter(|node| **node != facts.context.id);
-            let is_quiet = facts.context.ago(segment.stored_at) >= facts.context.config.seal_after;
-            if is_quiet && others.all(|node| self.is_replicated_to(facts, id, *node)) {
+        for (id, segment) in self.open().filter_map(|id| Some((id, facts.segments.find(id)?))) {
+            if self.is_quiet_and_copied(facts, id, segment) {
                 continue;
             }
             heads.extend(Some(segment.head()).filter(|head| *head > 0).map(|head| ((id.window, id.part), head)));

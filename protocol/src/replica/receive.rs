@@ -120,6 +120,11 @@ impl Receiving {
         adopting.fold(storing.collect(), |set: SeqSet, extent| set.union(&extent.seqs()))
     }
 
+    /// Returns the number of extents that are being stored, and the size of all extents and batches.
+    pub(super) fn pending(&self) -> (usize, u64) {
+        (self.adopting.len(), self.adopting.values().sum::<u64>() + self.storing_bytes)
+    }
+
     /// Returns the number of batches that are being stored, their size, the limit for this size, and the number of
     /// extents that are being stored.
     pub(super) fn sizes(&self) -> (usize, u64, u64, usize) {

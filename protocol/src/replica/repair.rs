@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use self::common::Common;
+use self::common::{Common, volume};
 use self::urgent::{Turn, Urgent};
 use super::context::{Context, Timer};
 use super::evidence::{is_of_present_runs, salt_for};
@@ -17,9 +17,7 @@ use super::members::Members;
 use super::scope::Scope;
 use super::serve::Serving;
 use crate::id::NodeId;
-use crate::merkle::Digest;
-use crate::message::{Fingerprint, Message, Salt};
-use crate::segment::SegmentId;
+use crate::message::{Fingerprint, Level, Message, Salt};
 use crate::time::Instant;
 
 pub(super) mod common;
@@ -55,6 +53,7 @@ pub(super) struct Stats {
 struct Round {
     peer: NodeId,
     salt: Salt,
+    began: Instant,
     /// When something last happened in this round.
     touched: Instant,
     batches: u64,
@@ -63,7 +62,7 @@ struct Round {
     has_progress: bool,
     /// The segments that the round's digest covers, with their roots at that time. Later changes are not compared in
     /// this round.
-    compared: Vec<(SegmentId, Digest)>,
+    compared: Common,
     /// Whether it began after this node's stop had begun.
     is_for_stop: bool,
 }
@@ -112,11 +111,12 @@ impl Rounds {
         self.current = Some(Round {
             peer,
             salt,
+            began: scope.context.now.instant,
             touched: scope.context.now.instant,
             batches: 0,
             bytes: 0,
             has_progress: false,
-            compared: common.segments().collect(),
+            compared: common,
             is_for_stop: transfers.is_stopping,
         });
         let (members, believed_departed) = (scope.members.digest(), scope.members.believed_departed());
@@ -142,7 +142,9 @@ impl Rounds {
     fn end_quiet_round(&mut self, context: &mut Context, members: &Members, fetches: &Fetches) {
         let Some(round) = &self.current else { return };
         let is_quiet = context.ago(round.touched) >= ROUND_QUIET && !fetches.is_waiting(round.peer);
-        if is_quiet || !members.is_live(round.peer) {
+        // A long transfer goes on without its round, so that other peers get their turns.
+        let is_long = fetches.has_queued() && context.ago(round.began) >= context.config.repair_interval;
+        if is_quiet || is_long || !members.is_live(round.peer) {
             self.end(context, false);
         }
     }
@@ -166,15 +168,14 @@ impl Rounds {
         let common = Common::with(scope.facts(), from);
         if common.digest().salted(u64::from_le_bytes(salt)) != theirs {
             scope.context.send(from, Message::Differ { salt, level: differences::days(&common, salt) });
+            tell_volume(scope, from);
             return;
         }
         scope.context.send(from, Message::Same { salt });
         if !is_of_present_runs(scope.context, scope.members, from, salt) {
             return;
         }
-        for (id, root) in common.segments() {
-            note_equal(scope, id, from, root);
-        }
+        common.note_equal(scope, from, false);
         self.in_sync.insert(from);
         // This node may be about to start an urgent round with the same peer. That round would compare the same data
         // again, so it is skipped. When all nodes of a mesh start at once, this saves half of all rounds.
@@ -189,12 +190,7 @@ impl Rounds {
         if !is_of_present_runs(scope.context, scope.members, from, salt) {
             return self.end(scope.context, false);
         }
-        for (id, root) in std::mem::take(&mut round.compared) {
-            note_equal(scope, id, from, root);
-            if let Some(segment) = scope.segments.find_mut(&id).filter(|_| round.is_for_stop) {
-                segment.note_handed_over(scope.members, from, root);
-            }
-        }
+        round.compared.note_equal(scope, from, round.is_for_stop);
         self.in_sync.insert(from);
         self.end(scope.context, true);
     }
@@ -206,11 +202,19 @@ impl Rounds {
         }
     }
 
-    /// Notes that the peer has sent the next level of differences.
-    pub(super) fn on_differ(&mut self, context: &Context, from: NodeId, salt: Salt) {
-        if let Some(round) = self.current.as_mut().filter(|round| round.peer == from && round.salt == salt) {
-            round.touched = context.now.instant;
+    /// Notes that the peer has sent the next level of differences. The days that do not differ count as compared, because a
+    /// busy mesh may never be equal as a whole.
+    pub(super) fn on_differ(&mut self, scope: &mut Scope<'_>, from: NodeId, salt: Salt, level: &Level) {
+        let Some(round) = self.current.as_mut().filter(|round| round.peer == from && round.salt == salt) else {
+            return;
+        };
+        round.touched = scope.context.now.instant;
+        let Level::Days(theirs) = level else { return };
+        if is_of_present_runs(scope.context, scope.members, from, salt) {
+            round.compared.keep_equal_days(salt, theirs);
+            round.compared.note_equal(scope, from, round.is_for_stop);
         }
+        tell_volume(scope, from);
     }
 
     /// Notes that this node or `peer` has requested batches from the other.
@@ -261,9 +265,11 @@ impl Rounds {
     }
 }
 
-fn note_equal(scope: &mut Scope<'_>, id: SegmentId, peer: NodeId, root: Digest) {
-    if let Some(segment) = scope.segments.find_mut(&id) {
-        segment.note_equal(scope.members, peer, root);
+/// Tells a peer how much it should have, unless a repair of all of it would end before anyone looks.
+fn tell_volume(scope: &mut Scope<'_>, peer: NodeId) {
+    let batches = volume(scope.facts(), peer);
+    if batches >= scope.context.config.pages.segments as u64 {
+        scope.context.send(peer, Message::Volume { batches });
     }
 }
 

@@ -86,6 +86,11 @@ impl Seals {
     fn due_extent(&mut self, facts: Facts<'_>, receiving: &Receiving, id: SegmentId) -> Option<ExtentId> {
         let (segment, context) = (facts.segments.find(&id)?, facts.context);
         let (seal_after, seal_bytes) = (context.config.seal_after, context.config.seal_bytes);
+        if segment.sealed.is_superset(&segment.held) && !self.full.contains(&id) {
+            self.tails.remove(&id);
+            self.waiting.remove(&id);
+            return None;
+        }
         let is_finished = self.full.contains(&id) && is_copied(facts, &id, segment);
         if !is_finished && context.ago(segment.stored_at) < seal_after && segment.sizes().raw_bytes < seal_bytes {
             return None;

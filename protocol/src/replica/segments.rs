@@ -1,19 +1,22 @@
 //! All segments of which this node holds something, with their ledgers.
 //!
 //! Memory must not grow with the data stored, so a quiet segment keeps only a summary of its ledger. The set of batches
-//! held is always known. The root is known only after the ledger was loaded.
+//! held is always known. The root comes from the store's summary, or from loading the ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, RangeInclusive};
 use std::time::Duration;
 
 pub(super) use self::segment::Segment;
 use super::context::Context;
 use super::interface::{Output, RecoveredSegment};
+use super::totals::{Contents, Totals};
 use crate::ledger::{Inserted, Ledger, LedgerEntry};
 use crate::merkle::{Digest, Tree};
+use crate::query::overlaps;
 use crate::segment::{ExtentId, SegmentId, Window};
 use crate::seq_set::SeqSet;
-use crate::time::Instant;
+use crate::time::{Instant, TimeRange};
 
 mod segment;
 
@@ -21,11 +24,14 @@ mod segment;
 #[derive(Debug, Default)]
 pub(super) struct Segments {
     map: BTreeMap<SegmentId, Segment>,
+    /// The totals of each window that has a segment. Any mutable access to a segment clears those of its window.
+    windows: BTreeMap<Window, Totals>,
     /// Segments whose whole ledger is in memory.
     warm: BTreeSet<SegmentId>,
     /// Segments whose ledger must be loaded. At most one entry for each segment held.
     to_load: BTreeSet<SegmentId>,
-    loading_count: usize,
+    /// Since when ledgers are being loaded. At most [`LOADS_AT_ONCE`].
+    loading: BTreeMap<SegmentId, Instant>,
     /// Segments that the store is deleting. If a deletion has failed, the value is the time of the next attempt. At
     /// most [`DROPPING_MAX`].
     dropping: BTreeMap<SegmentId, Option<Instant>>,
@@ -36,8 +42,9 @@ impl Segments {
     pub(super) fn recovered(found: Vec<RecoveredSegment>) -> Self {
         let mut segments = Self::default();
         for found in found {
-            segments.to_load.insert(found.segment);
-            segments.map.insert(found.segment, Segment::recovered(found.held, &found.extents));
+            segments.to_load.extend(found.summary.is_none().then_some(found.segment));
+            segments.windows.entry(found.segment.window).or_default();
+            segments.map.insert(found.segment, Segment::recovered(found));
         }
         segments
     }
@@ -46,6 +53,7 @@ impl Segments {
     /// segment is listed anyway, so that these batches are reported as missing until an intact copy arrives.
     pub(super) fn remember_quarantined(&mut self, quarantined: BTreeMap<SegmentId, SeqSet>) {
         for (id, seqs) in quarantined.into_iter().filter(|_| !planted!(QuarantineForgotten)) {
+            self.windows.insert(id.window, Totals::default());
             let segment = self.map.entry(id).or_insert_with(|| {
                 self.to_load.insert(id);
                 Segment::default()
@@ -59,7 +67,9 @@ impl Segments {
     }
 
     pub(super) fn find_mut(&mut self, id: &SegmentId) -> Option<&mut Segment> {
-        self.map.get_mut(id)
+        let segment = self.map.get_mut(id)?;
+        self.windows.insert(id.window, Totals::default());
+        Some(segment)
     }
 
     /// Returns all segments in order of their ids, the oldest window first.
@@ -68,12 +78,48 @@ impl Segments {
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&SegmentId, &mut Segment)> {
+        self.forget_totals();
         self.map.iter_mut()
     }
 
     pub(super) fn in_window_mut(&mut self, window: Window) -> impl Iterator<Item = (&SegmentId, &mut Segment)> {
-        let first = SegmentId { window, ..SegmentId::from_bytes(&[0; SegmentId::BYTES]) };
-        self.map.range_mut(first..).take_while(move |(id, _)| id.window == window)
+        self.windows.entry(window).and_modify(|totals| *totals = Totals::default());
+        self.map.range_mut(ids_of(window..=window))
+    }
+
+    pub(super) fn in_window(&self, window: Window) -> impl Iterator<Item = (&SegmentId, &Segment)> {
+        self.map.range(ids_of(window..=window))
+    }
+
+    /// Returns the segments whose windows overlap `range`.
+    pub(super) fn within(&self, range: &TimeRange) -> impl Iterator<Item = (&SegmentId, &Segment)> {
+        let windows = Window::of(range.start)..=Window::of(range.end.max(range.start));
+        self.map.range(ids_of(windows)).filter(|(id, _)| overlaps(id.window, range))
+    }
+
+    /// Returns the segment before `id`, or the last one.
+    pub(super) fn before(&self, id: Option<SegmentId>) -> Option<(&SegmentId, &Segment)> {
+        self.map.range((Bound::Unbounded, id.map_or(Bound::Unbounded, Bound::Excluded))).next_back()
+    }
+
+    /// Returns the windows that have segments, the oldest first.
+    pub(super) fn windows(&self) -> impl DoubleEndedIterator<Item = (Window, &Totals)> {
+        self.windows.iter().map(|(window, totals)| (*window, totals))
+    }
+
+    /// Returns what this node has of each window, the oldest first.
+    pub(super) fn contents(&self) -> impl Iterator<Item = (Window, &Contents)> {
+        self.windows().map(|(window, totals)| (window, totals.contents(self, window)))
+    }
+
+    /// Returns all segments of the windows that `is_wanted` selects.
+    pub(super) fn select(&self, is_wanted: impl Fn(&Contents) -> bool) -> impl Iterator<Item = (&SegmentId, &Segment)> {
+        self.contents().filter(move |(_, contents)| is_wanted(contents)).flat_map(|(window, _)| self.in_window(window))
+    }
+
+    /// Forgets the totals of all windows, because something else than their segments has changed.
+    pub(super) fn forget_totals(&mut self) {
+        self.windows.values_mut().for_each(|totals| *totals = Totals::default());
     }
 
     pub(super) fn ids(&self) -> Vec<SegmentId> {
@@ -96,18 +142,19 @@ impl Segments {
 
     /// Returns the damaged batches that are not restored yet.
     pub(super) fn quarantined(&self) -> impl Iterator<Item = (SegmentId, &SeqSet)> {
-        let damaged = self.map.iter().filter(|(_, segment)| !segment.quarantined.is_empty());
+        let damaged =
+            self.select(|contents| contents.has_damaged).filter(|(_, segment)| !segment.quarantined.is_empty());
         damaged.map(|(id, segment)| (*id, &segment.quarantined))
     }
 
-    /// Tells whether every ledger was loaded at least once since the start.
+    /// Tells whether every ledger or its summary was loaded at least once since the start.
     pub(super) fn is_loaded(&self) -> bool {
-        self.map.values().all(Segment::was_loaded)
+        self.contents().all(|(_, contents)| !contents.has_unloaded)
     }
 
     /// Forgets the placement orders, because placement has changed.
     pub(super) fn forget_orders(&mut self) {
-        self.map.values_mut().for_each(|segment| (segment.order, segment.is_in_share) = Default::default());
+        self.iter_mut().for_each(|(_, segment)| (segment.order, segment.is_in_share) = Default::default());
     }
 
     /// Adds a batch that has become durable. `in_flight` tells whether the other holders are about to get it too.
@@ -118,6 +165,7 @@ impl Segments {
         (seq, entry): (u32, LedgerEntry),
         in_flight: bool,
     ) -> Inserted {
+        self.windows.insert(id.window, Totals::default());
         let segment = self.map.entry(id).or_insert_with(|| {
             self.warm.insert(id);
             Segment::with_ledger(Ledger::new())
@@ -135,7 +183,7 @@ impl Segments {
 
     /// Removes batches that are damaged.
     pub(super) fn remove(&mut self, context: &mut Context, id: &SegmentId, seqs: &SeqSet) {
-        let Some(segment) = self.map.get_mut(id) else { return };
+        let Some(segment) = self.find_mut(id) else { return };
         if segment.remove(seqs) {
             self.to_load.insert(*id);
         }
@@ -149,9 +197,11 @@ impl Segments {
 
     /// Forgets a segment and asks the store to delete it.
     pub(super) fn drop(&mut self, context: &mut Context, id: &SegmentId) {
-        if self.map.remove(id).is_some_and(|segment| segment.loading.is_some()) {
-            self.loading_count = self.loading_count.saturating_sub(1);
+        self.map.remove(id);
+        if self.in_window_mut(id.window).next().is_none() {
+            self.windows.remove(&id.window);
         }
+        self.loading.remove(id);
         self.warm.remove(id);
         self.to_load.remove(id);
         self.dropping.insert(*id, None);
@@ -174,17 +224,15 @@ impl Segments {
 
     /// Notes an extent that the store has.
     pub(super) fn note_extent(&mut self, extent: ExtentId) {
-        if let Some(segment) = self.map.get_mut(&extent.segment) {
+        if let Some(segment) = self.find_mut(&extent.segment) {
             segment.note_extent(extent);
         }
     }
 
     /// Handles a ledger that was loaded.
     pub(super) fn on_loaded(&mut self, context: &mut Context, id: SegmentId, entries: Vec<(u32, LedgerEntry)>) {
-        let Some(segment) = self.map.get_mut(&id) else { return };
-        if segment.loading.take().is_some() {
-            self.loading_count = self.loading_count.saturating_sub(1);
-        }
+        self.loading.remove(&id);
+        let Some(segment) = self.find_mut(&id) else { return };
         segment.on_loaded(entries, context.now.instant);
         self.to_load.remove(&id);
         self.warm.insert(id);
@@ -220,13 +268,11 @@ impl Segments {
 
     /// Starts to load ledgers, a few at a time, the newest windows first.
     pub(super) fn load_next(&mut self, context: &mut Context) {
-        while self.loading_count < LOADS_AT_ONCE {
-            let is_waiting = |id: &&SegmentId| self.map.get(*id).is_some_and(|segment| segment.loading.is_none());
+        while self.loading.len() < LOADS_AT_ONCE {
+            let is_waiting = |id: &&SegmentId| !self.loading.contains_key(*id);
             let Some(id) = self.to_load.iter().rev().find(is_waiting).copied() else { return };
             self.to_load.remove(&id);
-            let Some(segment) = self.map.get_mut(&id) else { continue };
-            segment.loading = Some(context.now.instant);
-            self.loading_count += 1;
+            self.loading.insert(id, context.now.instant);
             context.output(Output::LoadLedger(id));
         }
     }
@@ -240,12 +286,7 @@ impl Segments {
             }
         }
         self.cool(now);
-        for (id, segment) in &mut self.map {
-            if segment.loading.take_if(|at| now.since(*at) >= LOAD_PATIENCE).is_some() {
-                self.loading_count = self.loading_count.saturating_sub(1);
-                self.to_load.insert(*id);
-            }
-        }
+        self.to_load.extend(self.loading.extract_if(.., |_, at| now.since(*at) >= LOAD_PATIENCE).map(|(id, _)| id));
         self.load_next(context);
     }
 
@@ -260,15 +301,21 @@ impl Segments {
         }
         by_age.sort_unstable();
         for (touched, id) in by_age {
-            let Some(segment) = self.map.get_mut(&id) else { continue };
             if now.since(touched) < WARM_FOR && batches <= WARM_BATCHES_MAX && self.warm.len() <= WARM_SEGMENTS_MAX {
                 break;
             }
+            let Some(segment) = self.find_mut(&id) else { continue };
             batches = batches.saturating_sub(segment.held.len());
             segment.cool();
             self.warm.remove(&id);
         }
     }
+}
+
+/// Returns the least and the greatest id of some windows.
+fn ids_of(windows: RangeInclusive<Window>) -> RangeInclusive<SegmentId> {
+    let id = |window, byte| SegmentId { window, ..SegmentId::from_bytes(&[byte; SegmentId::BYTES]) };
+    id(*windows.start(), 0)..=id(*windows.end(), u8::MAX)
 }
 
 /// Maximum ledgers that are loaded at a time.

@@ -108,7 +108,7 @@ impl Serving {
     /// Adds the tokens for the time since the last refill. Keeps at most the tokens of one second, but always enough
     /// for one send.
     fn refill(&mut self, context: &Context) {
-        let rate = context.config.repair_bytes_per_second.max(1);
+        let rate = context.crowded_rate().unwrap_or(context.config.repair_bytes_per_second).max(1);
         let earned = u128::from(rate) * context.ago(self.refilled).as_nanos() / 1_000_000_000;
         let earned = i64::try_from(earned).unwrap_or(i64::MAX);
         let most = i64::try_from(rate.max(SEND_BYTES)).unwrap_or(i64::MAX);

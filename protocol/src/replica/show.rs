@@ -5,7 +5,7 @@ use super::evidence::salt_for;
 use super::scope::{Facts, Scope};
 use crate::id::NodeId;
 use crate::merkle::{Digest, Path};
-use crate::message::{Fingerprint, Has, Intent, Message, NODES_MAX, SEGMENTS_MAX, Salt, by_journal};
+use crate::message::{Fingerprint, Has, Intent, Message, NODES_MAX, Salt, by_journal};
 use crate::segment::SegmentId;
 use crate::seq_set::SeqSet;
 
@@ -15,7 +15,7 @@ pub(super) type Shown = (Salt, Intent);
 /// Tells a peer which batches of some segments this node has. Sends no record data.
 pub(super) fn show(scope: &mut Scope<'_>, to: NodeId, mut segments: Vec<SegmentId>, intent: Intent) {
     segments.sort_by_key(by_journal);
-    for segments in segments.chunks(SEGMENTS_MAX) {
+    for segments in segments.chunks(scope.context.config.pages.segments) {
         let salt = salt_for(scope.context, scope.members, to);
         let has: Vec<Has> = segments.iter().filter_map(|id| has(scope.facts(), *id, (salt, intent))).collect();
         if !has.is_empty() {
@@ -41,16 +41,22 @@ pub(super) fn has(facts: Facts<'_>, id: SegmentId, (salt, intent): Shown) -> Opt
 
 /// Requests the quarantined batches from all peers that may have intact copies.
 pub(super) fn seek_quarantined(scope: &mut Scope<'_>) {
-    let ids: Vec<SegmentId> = scope.segments.quarantined().map(|(id, _)| id).collect();
+    let mut ids: Vec<SegmentId> = scope.segments.quarantined().map(|(id, _)| id).collect();
     if ids.is_empty() {
         return;
+    }
+    let page = scope.context.config.pages.segments;
+    if ids.len() > page {
+        // Segments that no peer can restore must not keep the others from their turn.
+        let first = scope.context.below(ids.len() as u64) as usize;
+        ids.rotate_left(first);
     }
     for peer in scope.members.reachable() {
         let facts = scope.facts();
         // A running node that leaves, has left or has weight 0 is not in the placement order, but can still have batches.
         let is_ordered = facts.members.is_placed(peer) && facts.members.has_weight(peer);
         let may_have = |id: &SegmentId| !is_ordered || facts.order(id).all().contains(&peer);
-        let sought = ids.iter().copied().filter(may_have).take(SEGMENTS_MAX).collect();
+        let sought = ids.iter().copied().filter(may_have).take(page).collect();
         show(scope, peer, sought, Intent::Repair);
     }
 }

@@ -11,6 +11,7 @@ use super::expiry::Expiry;
 use super::interface::{Persistent, Recovered};
 use super::members::Absences;
 use super::requests::Requests;
+use super::scrub::Scrub;
 use super::share::Share;
 use crate::codec::{self, DecodeError};
 use crate::deletion::DeletionTable;
@@ -73,6 +74,7 @@ impl Persistent {
             Self::Share => Share::decodes(bytes),
             Self::Absences => Absences::decodes(bytes),
             Self::Requests => Requests::decodes(bytes),
+            Self::Scrub => Scrub::decodes(bytes),
             Self::Deletions => DeletionTable::decode(bytes).is_ok(),
         }
     }

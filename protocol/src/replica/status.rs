@@ -1,12 +1,14 @@
 //! What the state machine shows to operators and to query coordinators. Reading changes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::Replica;
 use super::expiry::{self, ClockStatus, RetentionStatus};
 use super::policies::Durability;
+use super::progress::Remaining;
+use super::scrub::ScrubStatus;
 use super::segments::Segment;
 use crate::deletion::DeletionTable;
 use crate::duty;
@@ -15,7 +17,7 @@ use crate::member::{MemberRow, MemberState, MemberTable};
 use crate::merkle::Digest;
 use crate::policy::PolicyTable;
 use crate::query::{self, Heads, OwnScan, SurveyAnswer, SurveyRow};
-use crate::segment::SegmentId;
+use crate::segment::{Class, SegmentId, Window};
 use crate::seq_set::SeqSet;
 use crate::time::{Instant, Now, TimeRange};
 use crate::version::DiskFormat;
@@ -70,6 +72,19 @@ pub struct SegmentStatus {
     pub under_copied: bool,
 }
 
+/// Sums over the segments of which this node holds something.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SegmentTotals {
+    /// Number of segments.
+    pub count: u64,
+    /// Number of batches.
+    pub batches: u64,
+    /// Number of batches in extents.
+    pub sealed_batches: u64,
+    /// Size of the batches when they are sent.
+    pub bytes: u64,
+}
+
 /// What repair has done since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RepairStatus {
@@ -87,6 +102,10 @@ pub struct RepairStatus {
     pub damaged_batches: u64,
     /// Number of damaged batches that are not restored yet.
     pub unrestored_batches: u64,
+    /// An estimate of what this node still lacks while repair fills it.
+    pub refill: Remaining,
+    /// How long ago the scrub has read the data.
+    pub scrub: ScrubStatus,
 }
 
 /// A segment that this node wrote, for a scan.
@@ -168,6 +187,31 @@ impl Replica {
         self.segments.iter().map(|(id, segment)| self.segment_status(id, segment)).collect()
     }
 
+    /// Returns sums over these segments.
+    pub fn segment_totals(&self) -> SegmentTotals {
+        let mut totals = SegmentTotals { count: self.segments.iter().len() as u64, ..SegmentTotals::default() };
+        for (_, contents) in self.segments.contents() {
+            totals.batches += contents.batches;
+            totals.sealed_batches += contents.sealed_batches;
+            totals.bytes += contents.size_bytes;
+        }
+        totals
+    }
+
+    /// Returns those that [may lack copies](SegmentStatus::under_copied).
+    pub fn under_copied(&self) -> impl Iterator<Item = SegmentId> {
+        let announced: BTreeSet<Window> = self.members.windows_with_heads().collect();
+        let windows = self.facts().placed().filter(move |(window, it)| it.has_unproven || announced.contains(window));
+        let segments = windows.flat_map(|(window, _)| self.segments.in_window(window));
+        segments.filter(|(id, segment)| self.is_under_copied(id, segment)).map(|(id, _)| *id)
+    }
+
+    /// Returns their approximate size on disk for each window and class, the oldest first.
+    pub fn stored_by_window(&self) -> impl Iterator<Item = (Window, Class, u64)> {
+        let classes = self.segments.contents().flat_map(|(_, contents)| &contents.classes);
+        classes.map(|class| (class.sample.window, class.sample.class(), class.disk_bytes))
+    }
+
     /// Returns the same segments with only their holders, which costs much less.
     pub fn holders(&self) -> impl Iterator<Item = (SegmentId, &[NodeId])> {
         self.segments.iter().map(|(id, segment)| (*id, self.facts().holders(id, segment)))
@@ -181,7 +225,7 @@ impl Replica {
     /// Returns the batches of the present journal that should have a second copy, and are not known to have one.
     pub fn uncopied(&self) -> BTreeMap<SegmentId, SeqSet> {
         let wants_copies = self.context.config.copies > 1 && self.members.has_others();
-        let own = self.segments.iter().filter(|(id, _)| wants_copies && id.journal == self.context.journal());
+        let own = self.push.open().filter(|_| wants_copies).filter_map(|id| Some((id, self.segments.find(id)?)));
         let uncopied = own.map(|(id, segment)| {
             let peers = self.facts().holders(id, segment).iter().copied().chain(self.push.receivers(id));
             (*id, peers.fold(segment.written(), |left, peer| left.difference(&segment.held_by(&self.members, peer))))
@@ -191,10 +235,10 @@ impl Replica {
 
     /// Returns the approximate size on disk of all records that this node holds.
     pub fn stored_bytes(&self) -> u64 {
-        self.segments.iter().map(|(_, segment)| segment.disk_bytes()).sum()
+        self.stored_by_window().map(|(.., bytes)| bytes).sum()
     }
 
-    fn segment_status(&self, id: &SegmentId, segment: &Segment) -> SegmentStatus {
+    fn is_under_copied(&self, id: &SegmentId, segment: &Segment) -> bool {
         let facts = self.facts();
         let holders = facts.holders(id, segment);
         let has_copy = |node: &NodeId| {
@@ -214,13 +258,17 @@ impl Replica {
             true => head.is_none_or(|head| segment.held.len() >= u64::from(head)),
             false => holders.iter().all(has_copy),
         };
+        holders.len() < usize::from(self.context.config.copies) || !is_complete
+    }
+
+    fn segment_status(&self, id: &SegmentId, segment: &Segment) -> SegmentStatus {
         SegmentStatus {
             segment: *id,
             held: segment.held.clone(),
-            head,
+            head: self.members.head(id),
             root: segment.root(),
-            under_copied: holders.len() < usize::from(self.context.config.copies) || !is_complete,
-            holders: holders.to_vec(),
+            under_copied: self.is_under_copied(id, segment),
+            holders: self.facts().holders(id, segment).to_vec(),
             sealed_batches: segment.sealed.len(),
             bytes: segment.sizes().size_bytes,
         }
@@ -237,6 +285,8 @@ impl Replica {
             bytes_received: stats.bytes,
             damaged_batches: stats.damaged,
             unrestored_batches: self.segments.quarantined().map(|(_, seqs)| seqs.len()).sum(),
+            refill: self.refill.progress.remaining(now.instant),
+            scrub: self.scrub.status(&self.context, &self.segments),
         }
     }
 
@@ -401,7 +451,7 @@ impl Replica {
         let are_deletions_known = self.deletions.are_known();
         // Quiet hosts have thousands of segments, but few journals.
         let mut journals = BTreeMap::new();
-        for (id, segment) in self.segments.iter().filter(|(id, _)| query::overlaps(id.window, range)) {
+        for (id, segment) in self.segments.within(range) {
             let (is_vouched, start) = *journals.entry(id.journal).or_insert_with(|| {
                 let row = self.members.table().row(id.origin());
                 let is_vouched = is_excepted(id.origin()) && row.is_some_and(|row| row.vouches_for(id.journal.boot));
@@ -453,8 +503,11 @@ impl Replica {
             return None;
         }
         let nothing = SeqSet::new();
-        let own = self.segments.iter().filter(|(id, _)| id.origin() == mine.node && scan.since.covers(id.journal.boot));
-        let own = own.filter(|(id, _)| query::overlaps(id.window, range)).map(|(id, segment)| {
+        let own = self
+            .segments
+            .within(range)
+            .filter(|(id, _)| id.origin() == mine.node && scan.since.covers(id.journal.boot));
+        let own = own.map(|(id, segment)| {
             let except = scan.except.get(id).unwrap_or(&nothing);
             let damaged = match self.deletions.are_known() {
                 true => segment.quarantined.clone(),

@@ -66,7 +66,7 @@ impl Stopping {
     /// Tells whether this node now asks peers to confirm its segments one by one. With many segments, it leaves this to
     /// repair rounds first, because they compare most segments at once.
     pub(super) fn shows_segments(&self, context: &Context, segment_count: usize) -> bool {
-        segment_count <= SHOWN_AT_ONCE || context.ago(self.since) >= ROUNDS_FIRST
+        segment_count <= PAGES_SHOWN_AT_ONCE * context.config.pages.segments || context.ago(self.since) >= ROUNDS_FIRST
     }
 
     /// Returns the node that is asked to take over a segment. Skips nodes that recently could not confirm anything. If
@@ -104,9 +104,9 @@ impl Stopping {
     }
 }
 
-/// Number of segments up to which a stopping node immediately asks peers to confirm each segment. With more segments,
+/// Pages of segments up to which a stopping node immediately asks peers to confirm each segment. With more segments,
 /// it first uses repair rounds, which confirm most of them together.
-const SHOWN_AT_ONCE: usize = 512;
+const PAGES_SHOWN_AT_ONCE: usize = 2;
 /// How long a stopping node with many segments relies on repair rounds alone.
 const ROUNDS_FIRST: Duration = Duration::from_secs(1);
 /// How long one node is asked before the next.

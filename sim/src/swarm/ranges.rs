@@ -14,3 +14,5 @@ pub const SHORT_LIVED_SEEDS_FROM: u64 = 4_000_000_000_000;
 pub const ARCHIVE_SEEDS_FROM: u64 = 5_000_000_000_000;
 /// The first seed of the range for new runs. Its simulations draw from all kinds of faults, including rollbacks and clones.
 pub const USUAL_SEEDS_FROM: u64 = 10_000_000_000_000;
+/// The first seed from which every fourth simulation has tiny pages and rates.
+pub const PAGE_SEEDS_FROM: u64 = 10_001_000_000_000;

@@ -89,7 +89,7 @@ impl World {
         held.any(|(segment, seq, _)| !others().any(|host| host.disk.contains(segment, seq)))
     }
 
-    /// Checks that no queue or table exceeds its limit.
+    /// Checks that no queue or table exceeds its limit, and that no cached total is stale.
     fn check_bounds(&mut self) {
         let running = self.hosts.values().filter_map(|host| host.replica.as_ref());
         let sizes = running.flat_map(|replica| replica.footprint().into_iter().map(|size| (replica.id(), size)));
@@ -98,6 +98,11 @@ impl World {
             .map(|(id, size)| format!("bounded: {id:?} has {} {}; the limit is {}", size.now, size.name, size.most))
             .collect();
         self.oracle.broken.extend(beyond.into_iter().take(1));
+        // One host in turn, because this check computes all totals again.
+        let turn = (self.age().as_secs() % self.hosts.len() as u64) as usize;
+        let stale =
+            self.hosts.values().nth(turn).and_then(|it| it.replica.as_ref()).filter(|it| !it.are_totals_current());
+        self.oracle.broken.extend(stale.map(|replica| format!("totals are current: not on {:?}", replica.id())));
     }
 
     /// Checks that placement does not depend on which nodes are up. The member table and the policies determine the holders, and

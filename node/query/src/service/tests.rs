@@ -284,7 +284,7 @@ fn filled_store(directory: &TempDir, segment: SegmentId) -> Store {
 
 /// Starts a state machine that has found `segment` on its disk. It answers questions and ignores further inputs.
 fn start_mesh(store: &Store, segment: SegmentId) -> (Mesh, Policies) {
-    let found = RecoveredSegment { segment, held: SeqSet::from_range(0..2), extents: Vec::new(), tail_raw_bytes: 0 };
+    let found = RecoveredSegment { segment, held: SeqSet::from_range(0..2), extents: Vec::new(), summary: None };
     let found = Recovered { segments: vec![found], ..Recovered::default() };
     let mut replica = Replica::new(segment.origin(), segment.journal.boot, Default::default(), found, 1);
     let now = Now { instant: Instant::from_nanos(0), timestamp: at(LINES) };

@@ -316,7 +316,8 @@ settings! {
     "replication.group_wait": own.group_wait as duration in "0s"..="1s";
     /// How often the node compares its data with that of another node.
     "replication.repair_interval": own.repair_interval as duration in "100ms"..="1h";
-    /// Maximum rate at which the node sends missing copies, so that pushes have priority.
+    /// Maximum rate at which the node sends missing copies. By default, these take what the hosts have to spare:
+    /// the receiver sets the pace, and a node that falls behind with pushes slows them to 12 MiB per second.
     "replication.repair_bytes_per_second": own.repair_bytes_per_second as size in "64KiB"..="1TiB";
     /// Amount of new records that is compressed together, before compression. More compresses better and takes
     /// more memory. A node compresses at most 16 MiB together, so larger values only delay compression.
@@ -327,7 +328,7 @@ settings! {
     /// Compression of records in the disk format of older releases, which a node writes only during an upgrade of the
     /// mesh. zstd takes less disk space, lz4 is searched faster. The current format ignores this setting.
     "store.compression": own.compression as compression;
-    /// How often the node reads all its data to find damage.
+    /// How often the node reads all its data to find damage. It goes on after a restart.
     "store.scrub_period": own.scrub_period as duration in "1m"..="3650d";
     /// Free disk space below which the node refuses pushes with status 507. It still answers queries. A size from
     /// 1MiB to 1024TiB, or a share of the disk from 1% to 99%.

@@ -29,6 +29,10 @@ pub struct Health {
     pub holding_members: Gauge,
     /// Segments on this node whose missing copies repair does not restore.
     pub stuck_segments: Gauge,
+    /// Segments whose ledgers a start would read.
+    pub unsummarized_segments: Gauge,
+    /// Whether some data has gone unchecked for longer than the scrub period.
+    pub scrub_overdue: Gauge,
     pub failing_rules: Gauge,
     /// The time until the disk is full, if that is soon.
     pub disk_full_in_seconds: Gauge,
@@ -75,6 +79,14 @@ impl Health {
             stuck_segments: gauge(
                 "segments_stuck",
                 "Segments that have lacked copies for long while repair made no progress",
+            ),
+            unsummarized_segments: gauge(
+                "store_unsummarized_segments",
+                "Segments without a current summary, whose ledgers a start would read",
+            ),
+            scrub_overdue: gauge(
+                "scrub_overdue",
+                "1 if some data has gone unchecked for longer than store.scrub_period",
             ),
             failing_rules: gauge(
                 "ruler_rules_failing",

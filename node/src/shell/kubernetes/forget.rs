@@ -93,7 +93,7 @@ impl Watcher {
                 self.lost.clear();
             }
         } else if self.repairing_since.is_some_and(|since| since.elapsed() >= ASK_EVERY) {
-            let lacks = self.app.mesh.ask(|replica, _| replica.segments().iter().any(|it| it.under_copied)).await;
+            let lacks = self.app.mesh.ask(|replica, _| replica.under_copied().next().is_some()).await;
             self.repairing_since = (lacks != Some(false)).then(Instant::now);
         }
         facts::set(&self.app, REPAIRING, self.repairing_since.map(|_| "1".to_owned()));

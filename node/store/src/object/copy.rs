@@ -136,5 +136,5 @@ impl ExtentCopy {
 }
 
 fn present_format() -> BlockFormat {
-    BlockFormat::Searchable { block_bytes: Settings::default().block_bytes, format: DiskFormat::PRESENT }
+    BlockFormat::Searchable { block_bytes: Settings::default().block_bytes, format: DiskFormat::OF_EXTENTS }
 }

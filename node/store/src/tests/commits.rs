@@ -26,8 +26,6 @@ fn committed_batches_survive_a_restart() {
     let first = &recovered.segments[0];
     assert_eq!((first.segment, &first.held), (segment(0), &SeqSet::from_range(0..6)));
     assert_eq!(first.extents, vec![Range { start: 1, end: 4 }]);
-    let unsealed: u64 = [0, 4, 5].iter().map(|at| batches[*at].canonical(&segment(0), *at as u32).len() as u64).sum();
-    assert_eq!(first.tail_raw_bytes, unsealed);
     assert_eq!(recovered.segments[1].held, SeqSet::from_range(4..6));
     assert_eq!(recovered.segments.len(), 2);
     assert_eq!(world.store.ledger(&segment(0)).unwrap(), ledger);
@@ -137,8 +135,8 @@ fn open_refuses_stores_in_use_and_other_directories() {
     let settings = world.settings.clone();
     let World { store, directory, .. } = world;
     drop(store);
-    std::fs::write(path.join("FORMAT"), "logmesh store 7\n").unwrap();
-    assert!(matches!(Store::open(&path, settings.clone()), Err(OpenError::Format { found: 7, known: 6, .. })));
+    std::fs::write(path.join("FORMAT"), "logmesh store 8\n").unwrap();
+    assert!(matches!(Store::open(&path, settings.clone()), Err(OpenError::Format { found: 8, known: 7, .. })));
     let other = directory.path().join("other");
     std::fs::create_dir(&other).unwrap();
     std::fs::write(other.join("letter"), "dear").unwrap();
@@ -165,7 +163,7 @@ fn a_store_opens_without_a_valid_format_file() {
         }
         world = world.reopen().0;
         // The store may contain blocks that the previous release cannot read.
-        assert_eq!(std::fs::read_to_string(format).unwrap(), "logmesh store 6\n");
+        assert_eq!(std::fs::read_to_string(format).unwrap(), "logmesh store 7\n");
     }
 }
 

@@ -13,7 +13,7 @@ use crate::query::Heads;
 use crate::replica::context::Context;
 use crate::replica::interface::Announcement;
 use crate::replica::state::KeptHeads;
-use crate::segment::SegmentId;
+use crate::segment::{SegmentId, Window};
 
 impl Members {
     /// Returns the last known heads of `node`, except those of expired segments.
@@ -38,6 +38,13 @@ impl Members {
     /// Returns how many batches a segment has according to its origin, if known.
     pub(in crate::replica) fn head(&self, segment: &SegmentId) -> Option<u32> {
         self.peer(segment.origin())?.head(segment)
+    }
+
+    /// Returns the windows of all known heads, some of them repeatedly.
+    pub(in crate::replica) fn windows_with_heads(&self) -> impl Iterator<Item = Window> {
+        self.peers().flat_map(|(_, peer)| {
+            peer.said.heads.keys().map(|(window, _)| *window).chain(peer.heads.counts.keys().map(|id| id.window))
+        })
     }
 
     /// Treats the heads of all nodes as incomplete if a member or a disk was lost, or if segments need another number of

@@ -25,6 +25,7 @@ impl Push {
     pub(in crate::replica) fn assign(&mut self, scope: &mut Scope<'_>, segment: SegmentId, copies: u8) {
         let epochs = (scope.members.placement_epoch(), self.ability_epoch);
         let Some(outgoing) = self.outgoing.get_mut(&segment) else { return };
+        self.open.insert(segment);
         let wanted = usize::from(copies).saturating_sub(1);
         if outgoing.steady != Some(epochs) || wanted > outgoing.duties.len() {
             let is_steady = outgoing.assign(scope.facts(), &segment, wanted);

@@ -171,6 +171,7 @@ impl Push {
         let seqs = extent.map_or_else(|| own.first_within(&left, free), |extent| extent.seqs());
         let bytes = own.size_of(&seqs);
         lane.bytes += bytes;
+        self.open.insert(segment);
         transfer.sending = Some(Flight { seqs: seqs.clone(), bytes, at: scope.context.now.instant });
         scope.context.output(match extent {
             Some(extent) => Output::SendExtent { to, extent, purpose: Purpose::Push },
@@ -219,6 +220,7 @@ impl Push {
         }
         self.ready.insert(from);
         self.changed.insert(segment);
+        self.open.insert(segment);
     }
 
     /// Notes that a peer has restarted. The peer may have lost batches, so it must say again what it holds before
@@ -251,6 +253,7 @@ impl Push {
 
     /// Asks a returning peer which batches it holds. The earlier it answers, the fewer batches are sent twice.
     pub(in crate::replica) fn on_returned(&mut self, context: &mut Context, members: &Members, peer: NodeId) {
+        self.reopen_all();
         if members.is_live(peer) {
             self.ask(context, peer, Duration::ZERO);
         }
@@ -260,8 +263,8 @@ impl Push {
     /// it was asked less than `patience` ago.
     fn ask(&mut self, context: &mut Context, peer: NodeId, patience: Duration) {
         let mut asked = Vec::new();
-        for (segment, outgoing) in &mut self.outgoing {
-            let Some(transfer) = outgoing.transfers.get_mut(&peer) else { continue };
+        for segment in &self.open {
+            let Some(transfer) = transfer_mut(&mut self.outgoing, segment, peer) else { continue };
             if transfer.asked.is_some_and(|at| context.ago(at) >= patience) {
                 transfer.asked = Some(context.now.instant);
                 asked.push(*segment);
@@ -279,7 +282,8 @@ impl Push {
         let is_late = |flight: &Flight| now.since(flight.at) >= retry && !planted!(NeverSentAgain);
         let mut is_waiting = false;
         let mut asking = BTreeSet::new();
-        for (segment, outgoing) in &mut self.outgoing {
+        for segment in &self.open {
+            let Some(outgoing) = self.outgoing.get_mut(segment) else { continue };
             for (peer, transfer) in outgoing.transfers.iter_mut() {
                 if transfer.flights.iter().chain(&transfer.sending).any(is_late) {
                     let lane = self.lanes.entry(*peer).or_default();

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::common::Common;
 use crate::id::NodeId;
 use crate::message::{
-    DAYS_MAX, FINGERPRINTS_MAX, Fingerprint, Has, Intent, Level, SEGMENTS_MAX, Salt, ShortName, WINDOWS_MAX, by_journal,
+    DAYS_MAX, FINGERPRINTS_MAX, Fingerprint, Has, Intent, Level, Salt, ShortName, WINDOWS_MAX, by_journal,
 };
 use crate::replica::scope::Facts;
 use crate::replica::show;
-use crate::segment::SegmentId;
+use crate::segment::{SegmentId, Window};
 
 /// The answer to one level of differences.
 #[derive(Default)]
@@ -46,7 +46,8 @@ pub(in crate::replica) fn answer(facts: Facts<'_>, from: NodeId, salt: Salt, lev
         }
         Level::Windows { days, windows: theirs } => {
             let days = first(days, DAYS_MAX);
-            let windows = newest_differing(salted(common.windows_of(&days)), theirs, WINDOWS_MAX);
+            let windows =
+                newest_differing(salted(common.windows_of(&days)), theirs, facts.context.config.pages.windows);
             Answer { level: Some(segments(facts, from, &common, (salt, windows))), show: Vec::new() }
         }
         Level::Held { windows, segments } => {
@@ -72,7 +73,7 @@ fn segments(facts: Facts<'_>, peer: NodeId, common: &Common, (salt, windows): (S
     ids.sort_by_key(by_journal);
     let held: Vec<Has> = ids.into_iter().filter_map(|id| show::has(facts, id, (salt, Intent::Repair))).collect();
     let intervals: usize = held.iter().map(|has| has.held.ranges().len()).sum();
-    if held.len() <= SEGMENTS_MAX && intervals <= 2 * held.len() {
+    if held.len() <= facts.context.config.pages.segments && intervals <= 2 * held.len() {
         return Level::Held { windows: windows.into_iter().collect(), segments: held };
     }
     let segments = common.segments_of(&windows, salt).into_iter().map(|(name, (digest, _))| (name, digest));
@@ -108,8 +109,8 @@ fn all_in(facts: Facts<'_>, peer: NodeId, common: &Common, windows: &BTreeSet<u3
 /// are still changing.
 fn active_in(facts: Facts<'_>, peer: NodeId, common: &Common, windows: &BTreeSet<u32>) -> Vec<SegmentId> {
     let compared: BTreeSet<SegmentId> = common.ids_of(windows).collect();
-    let others = facts.segments.iter().map(|(id, _)| *id);
-    let others = others.filter(|id| windows.contains(&id.window.0) && !compared.contains(id));
+    let others = windows.iter().flat_map(|window| facts.segments.in_window(Window(*window))).map(|(id, _)| *id);
+    let others = others.filter(|id| !compared.contains(id));
     let is_common = |id: &SegmentId| {
         let order = facts.order(id);
         let holders = order.holders();

@@ -5,10 +5,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::id::NodeId;
-use crate::ledger::{Inserted, Ledger, LedgerEntry, Shelved, Sizes};
+use crate::ledger::{Inserted, Ledger, LedgerEntry, LedgerSummary, SegmentSummary, Shelved, Sizes};
 use crate::merkle::Digest;
 use crate::replica::archiving::Archived;
 use crate::replica::evidence::Evidence;
+use crate::replica::interface::RecoveredSegment;
 use crate::segment::{ExtentId, SegmentId};
 use crate::seq_set::SeqSet;
 use crate::time::Instant;
@@ -24,8 +25,6 @@ pub(in crate::replica) struct Segment {
     /// Batches that were stored while the ledger was not in memory. They are added to the ledger when it has been
     /// loaded. At most one entry for each batch of the segment.
     late: BTreeMap<u32, LedgerEntry>,
-    /// Since when the ledger is being loaded.
-    pub(super) loading: Option<Instant>,
     /// Batches that arrived a moment ago, so that other holders may not have them yet. At most five entries.
     young: VecDeque<Young>,
     /// When a batch was last stored or the ledger was last used.
@@ -68,11 +67,16 @@ struct Young {
 
 /// Changes, made by [`Segments`](super::Segments).
 impl Segment {
-    pub(super) fn recovered(held: SeqSet, extents: &[ExtentId]) -> Self {
+    pub(super) fn recovered(RecoveredSegment { held, extents, summary, .. }: RecoveredSegment) -> Self {
         let sealed = extents.iter().fold(SeqSet::new(), |set, extent| set.union(&extent.seqs()));
         let sealed = sealed.intersection(&held);
         let extents = extents.iter().map(|extent| (extent.from, extent.to)).collect();
-        Self { held, extents, sealed, ..Self::default() }
+        let mut segment = Self { held, extents, sealed, ..Self::default() };
+        if let Some(SegmentSummary { root, totals, sealed_bytes }) = summary {
+            segment.shelf = Some(Shelved::Cold(LedgerSummary { held: segment.held.clone(), root, totals }));
+            (segment.measured_batches, segment.sealed_bytes) = (segment.sealed.len(), sealed_bytes);
+        }
+        segment
     }
 
     pub(super) fn with_ledger(ledger: Ledger) -> Self {
@@ -167,7 +171,7 @@ impl Segment {
 impl Segment {
     /// Tells whether the ledger was loaded at least once since the start. After a change it may have to be loaded
     /// again.
-    pub(super) fn was_loaded(&self) -> bool {
+    pub(in crate::replica) fn was_loaded(&self) -> bool {
         self.shelf.is_some() || !self.late.is_empty()
     }
 
@@ -218,6 +222,11 @@ impl Segment {
         seqs.len() * (sizes.size_bytes / sizes.batches.max(1)).max(SIZE_GUESS_MIN)
     }
 
+    /// Tells whether `sealed_bytes` counts. It is too large if damaged batches were removed since the measurement.
+    pub(in crate::replica) fn is_measurement_valid(&self) -> bool {
+        self.measured_batches <= self.sealed.len()
+    }
+
     /// Returns the approximate size on disk.
     pub(in crate::replica) fn disk_bytes(&self) -> u64 {
         match self.measured_batches == self.sealed.len() {
@@ -260,7 +269,12 @@ impl Segment {
 
     /// Tells whether a batch arrived within `grace`.
     pub(in crate::replica) fn is_active(&self, now: Instant, grace: Duration) -> bool {
-        self.young.back().is_some_and(|young| now.since(young.last) < grace)
+        self.active_at().is_some_and(|at| now.since(at) < grace)
+    }
+
+    /// Returns when the last batch arrived that was also on its way to other holders.
+    pub(in crate::replica) fn active_at(&self) -> Option<Instant> {
+        self.young.back().map(|young| young.last)
     }
 }
 
