@@ -38,7 +38,7 @@ fn heavy_queries_and_a_burst_stay_within_the_memory_of_the_readme() {
     let (megabytes, seconds) =
         (size_from_env("LOGMESH_TEST_LOAD_MB", 600), size_from_env("LOGMESH_TEST_LOAD_SECONDS", 45));
     let cap = Cap::create(MEMORY_BYTES_MAX);
-    let mut mesh = Mesh::start(1, &[("LOGMESH_NICE", "10")]);
+    let mut mesh = Mesh::start(1, &[("LOGMESH_NICE", "10"), ("LOGMESH_MEMORY", "1GB")]);
     match &cap {
         Some(cap) => cap.add(&mesh.nodes[0]),
         None => println!("this user cannot create a cgroup for memory; only the peak resident size is checked"),

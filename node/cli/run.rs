@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches, value_parser};
 use logmesh::Ended;
-use logmesh::config::{Config, ConfigError, Loaded, LogFormat, Typed, flags};
+use logmesh::config::{Config, ConfigError, Loaded, LogFormat, Typed, flags, show_size};
 use tracing_subscriber::EnvFilter;
 
 use super::{Exit, Failure};
@@ -37,6 +37,7 @@ impl Run {
         let typed = self.flags.typed();
         let config = Loaded::load(&typed)?.admit()?;
         start_log(&config)?;
+        tracing::info!(memory = %show_size(config.own.memory >> 20 << 20), "budget of this node");
         for warning in Loaded::warnings(&typed) {
             tracing::warn!("{warning}");
         }

@@ -115,7 +115,7 @@ impl Intake {
             limiter: limiter.clone(),
             rules: Arc::new(Rules::new(vec![limiter.policies()])),
             matches: Arc::default(),
-            budget: Budget::new(MEMORY_BYTES_MAX),
+            budget: Budget::new(config.memory().pushes as u64),
             mesh: mesh.clone(),
             order: Order::default(),
             store: store.clone(),
@@ -344,8 +344,6 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
 
 /// Maximum size of a body that is decoded on the task of its connection, in about a third of a millisecond.
 const INLINE_BYTES_MAX: usize = 64 << 10;
-/// Maximum memory for the bodies and decoded records of all pushes in progress. Only one push at a time may exceed it.
-const MEMORY_BYTES_MAX: u64 = 64 << 20;
 /// Maximum pause between two attempts, so that a raised limit takes effect soon.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The pause before a leaving node stores records that no other node has taken. Its handover ends only in such a pause.

@@ -72,8 +72,9 @@ struct Job {
 }
 
 impl Lane {
-    fn new(scans_max: usize, long_scans_max: usize) -> Arc<Self> {
-        Arc::new(Self { scans: Arc::new(Semaphore::new(scans_max)), turns: Turns::new(long_scans_max) })
+    fn new(long_scans_max: usize) -> Arc<Self> {
+        let scans = Arc::new(Semaphore::new(SCANS_PER_LONG_SCAN * long_scans_max));
+        Arc::new(Self { scans, turns: Turns::new(long_scans_max) })
     }
 }
 
@@ -101,7 +102,7 @@ impl Drop for CancelOnDrop {
 }
 
 impl Local {
-    /// Creates the service. It runs at most `SCANS_MAX` scans at once; further scans wait.
+    /// Creates the service.
     pub fn new(
         mesh: Mesh,
         store: Store,
@@ -109,10 +110,15 @@ impl Local {
         feed: Arc<Feed>,
         deleted: watch::Receiver<Deleted>,
     ) -> Self {
-        let (stored, archived) =
-            (Lane::new(SCANS_MAX, LONG_SCANS_MAX), Lane::new(ARCHIVE_SCANS_MAX, LONG_ARCHIVE_SCANS_MAX));
+        let (stored, archived) = (Lane::new(1), Lane::new(1));
         let (outage, (archive, counts, cache, budget)) = (Arc::new(Outage::new()), Default::default());
         Self { mesh, store, stored, archived, archive, outage, counts, cache, budget, limiter, feed, deleted }
+    }
+
+    /// Runs as many long scans at once as fit into `bytes`, and half as many of the archive. Further scans wait.
+    pub fn with_scan_bytes(self, bytes: usize) -> Self {
+        let count = ((bytes + LONG_SCAN_BYTES / 2) / LONG_SCAN_BYTES).max(1);
+        Self { stored: Lane::new(count), archived: Lane::new(count.div_ceil(2)), ..self }
     }
 
     /// Lets queries read the archive.
@@ -310,14 +316,10 @@ impl Local {
     }
 }
 
-/// Maximum concurrent scans of this node's data. Further ones wait. A guess: several for each core.
-const SCANS_MAX: usize = 16;
-/// Maximum long scans among them. Each can take about 80 MB in addition to `query.memory_max`.
-const LONG_SCANS_MAX: usize = 4;
-/// Like [`SCANS_MAX`], for scans of the archive. They share their threads.
-const ARCHIVE_SCANS_MAX: usize = 8;
-/// Like [`LONG_SCANS_MAX`], for scans of the archive.
-const LONG_ARCHIVE_SCANS_MAX: usize = 2;
+/// Maximum concurrent scans for each long one. A guess.
+const SCANS_PER_LONG_SCAN: usize = 4;
+/// The approximate memory of a long scan, in addition to `query.memory_max`.
+const LONG_SCAN_BYTES: usize = 80 << 20;
 /// How often a node that has just started checks whether it may scan for a coordinator, and the time between two checks.
 const STARTING_CHECKS_MAX: u32 = 20;
 const STARTING_PAUSE: Duration = Duration::from_millis(50);

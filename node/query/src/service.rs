@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use logmesh_api::explain::Explanation;
 use logmesh_protocol::query::Completeness;
+use logmesh_runtime::config::Config;
 use logmesh_runtime::limits::{Limit, Limiter};
 use logmesh_runtime::mesh::Join;
 use logmesh_runtime::metrics::Metrics;
@@ -77,13 +78,13 @@ pub struct Cost {
 }
 
 impl QueryService {
-    /// Returns the service of a node. `timeout` is the setting `query.timeout`.
+    /// Returns the service of a node.
     pub fn new(
         coordinator: Coordinator,
         policies: &Policies,
         join: &watch::Receiver<Join>,
         metrics: &Arc<Metrics>,
-        timeout: Duration,
+        config: &Config,
     ) -> Self {
         let limiter = coordinator.local.limiter.clone();
         Self {
@@ -92,8 +93,8 @@ impl QueryService {
             policies: policies.clone(),
             join: join.clone(),
             metrics: metrics.clone(),
-            timeout,
-            comparisons: Comparisons::default(),
+            timeout: config.query.timeout,
+            comparisons: Comparisons::new(config.memory().comparisons),
             known_slots: KnownSlots::default(),
             unshared: Unshared::default(),
             answers: Answers::default(),

@@ -17,10 +17,12 @@ mod check;
 mod collect;
 mod edit;
 mod forward;
+mod host_memory;
 mod kind;
 mod kubernetes;
 mod layers;
 pub mod listen;
+mod memory;
 mod mesh;
 mod nearest;
 mod oidc;
@@ -39,6 +41,7 @@ pub use edit::edit;
 pub use forward::{ForwardSettings, check_member_url};
 pub use kubernetes::KubernetesSettings;
 pub use layers::{ConfigError, Loaded, Typed, read_bytes};
+pub use memory::MemoryShares;
 pub use mesh::{read_mesh_setting, show_mesh_setting};
 pub use nearest::nearest;
 pub use oidc::OidcSettings;
@@ -140,6 +143,8 @@ pub struct Own {
     pub compression: Compression,
     /// Free disk space below which pushes are refused.
     pub disk_reserve: Reserve,
+    /// The budget of memory in bytes.
+    pub memory: u64,
     /// Maximum cores for searches and sealing. 0 means all that the process may use.
     pub cores: u32,
     /// Added to the nice value of the threads that search and seal.
@@ -215,6 +220,11 @@ impl Config {
     /// Tells whether the HTTP API uses TLS.
     pub fn has_tls(&self) -> bool {
         self.own.tls.is_on()
+    }
+
+    /// Returns how the node divides its memory.
+    pub fn memory(&self) -> MemoryShares {
+        MemoryShares::of(self.own.memory)
     }
 
     /// Returns the settings of the state machine.
@@ -308,6 +318,7 @@ impl Default for Own {
             compression: Compression::Zstd,
             // A guess: RocksDB needs space to flush and compact acknowledged data.
             disk_reserve: Reserve { bytes: 1 << 30, percent: 0 },
+            memory: memory::DEFAULT_BYTES,
             cores: 0,
             // Such a thread gets a tenth of a core that it shares with a normal one. With less, queries would time out.
             nice: 10,
@@ -339,6 +350,7 @@ impl QueryLimits {
 impl Default for QueryLimits {
     /// Loki's documented defaults, except for `range_max`; `concurrency`, `memory_max`, `cache_max` and `tails_max` are guesses.
     fn default() -> Self {
+        let shares = MemoryShares::of(memory::DEFAULT_BYTES);
         Self {
             range_max: Self::RANGE_DEFAULT,
             entries_max: 5_000,
@@ -349,8 +361,8 @@ impl Default for QueryLimits {
             silent_after: Duration::from_secs(5),
             extra_scans_percent: 5,
             concurrency: 16,
-            memory_max: 512 << 20,
-            cache_max: 128 << 20,
+            memory_max: shares.queries as u64,
+            cache_max: shares.aggregates as u64,
             tails_max: 32,
         }
     }

@@ -76,7 +76,8 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let admission = Admission::new(config.query.concurrency as usize, config.query.memory_max);
     let local = Local::new(mesh.clone(), store.clone(), limiter.clone(), feed.clone(), deleted.clone());
     let cache = Cache::new(config.query.cache_max, &deleted.borrow().masks, metrics.cache.clone());
-    let local = local.with_archive(archive.clone()).with_cache(cache).within(admission.budget());
+    let local = local.with_archive(archive.clone()).with_cache(cache);
+    let local = local.with_scan_bytes(config.memory().scans).within(admission.budget());
     let coordinator = Coordinator {
         node,
         mesh: mesh.clone(),
@@ -96,7 +97,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let forwarding = config.is_forwarder().then(|| Arc::new(Forwarding::new(config.forward.disk_max)));
     let watched = || (state.subscribe(), deleted.clone());
     let audit = AuditTrail::start(&jobs, config.own.name.clone(), mesh.clone(), policies.clone(), watched());
-    let queries = Arc::new(QueryService::new(coordinator, &policies, &joined, &metrics, config.query.timeout));
+    let queries = Arc::new(QueryService::new(coordinator, &policies, &joined, &metrics, &config));
     let history = super::alerts::start_history(&jobs, &config, &mesh, &policies, watched());
     let app = Arc::new(App {
         auth: auth.map(|(admin, files, oidc)| Auth::new(&admin, files, oidc, audit.recorder.clone())),

@@ -151,7 +151,7 @@ fn after_leave(config: &Config, has_left: bool, rejoin: bool) -> Result<AfterLea
 
 /// Divides the file descriptors, and returns the settings of the store with its part.
 fn divide_resources(config: &mut Config) -> Result<(Descriptors, StoreSettings), RunError> {
-    let settings = StoreSettings::default();
+    let settings = StoreSettings::within_memory(config.memory().store);
     let limit = descriptors::raise_limit();
     let descriptors = Descriptors::divide(
         descriptors::reserve(limit, &mut config.collect),

@@ -55,6 +55,25 @@ pub struct Settings {
     pub vital_prefixes: &'static [&'static str],
 }
 
+impl Settings {
+    /// Returns the defaults, with caches and write buffers that take at most `bytes` together.
+    pub fn within_memory(bytes: usize) -> Self {
+        let usual = Self::default();
+        let caches = usual.block_cache_bytes + usual.header_cache_bytes + usual.foreign_header_cache_bytes;
+        // RocksDB fills one buffer while it flushes another.
+        let all = caches + 2 * usual.tail_memtable_bytes;
+        let scaled = |part: usize| (part as u128 * bytes as u128 / all as u128) as usize;
+        Self {
+            block_cache_bytes: scaled(usual.block_cache_bytes),
+            header_cache_bytes: scaled(usual.header_cache_bytes),
+            foreign_header_cache_bytes: scaled(usual.foreign_header_cache_bytes),
+            // A larger buffer would need more free disk space before RocksDB resumes after a full disk.
+            tail_memtable_bytes: scaled(usual.tail_memtable_bytes).min(usual.tail_memtable_bytes),
+            ..usual
+        }
+    }
+}
+
 impl Default for Settings {
     fn default() -> Self {
         Self {

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use super::comparison::{Comparison, common_nanos};
 
 /// The memory of a coordinator. Its keys are results of [`Comparisons::name`].
-#[derive(Default)]
 pub(crate) struct Comparisons {
+    bytes_max: usize,
     kept: Mutex<Kept>,
     needs: Mutex<HashMap<u64, Need>>,
     hasher: RandomState,
@@ -41,6 +41,11 @@ struct Need {
 }
 
 impl Comparisons {
+    /// Returns an empty memory for comparisons of `bytes_max` together.
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        Self { bytes_max, kept: Mutex::default(), needs: Mutex::default(), hasher: RandomState::default() }
+    }
+
     /// Returns a key that clients cannot predict.
     pub(super) fn name(&self, value: impl Hash) -> u64 {
         self.hasher.hash_one(value)
@@ -73,8 +78,8 @@ impl Comparisons {
         }
         entries.push(Entry { comparison, bytes, made: Instant::now() });
         kept.bytes += entries.iter().map(|entry| entry.bytes).sum::<usize>();
-        if kept.bytes > BYTES_MAX {
-            kept.shrink();
+        if kept.bytes > self.bytes_max {
+            kept.shrink(self.bytes_max);
         }
     }
 
@@ -110,10 +115,10 @@ impl Comparisons {
 
 impl Kept {
     /// Frees a quarter of the memory, so that this is rarely needed.
-    fn shrink(&mut self) {
+    fn shrink(&mut self, bytes_max: usize) {
         let mut all = Vec::from_iter(self.by_name.values().flatten().map(|entry| (entry.made, entry.bytes)));
         all.sort_unstable();
-        let (mut excess, mut until) = (self.bytes.saturating_sub(BYTES_MAX / 4 * 3), None);
+        let (mut excess, mut until) = (self.bytes.saturating_sub(bytes_max / 4 * 3), None);
         for (made, bytes) in all {
             if excess > 0 {
                 (excess, until) = (excess.saturating_sub(bytes), Some(made));
@@ -125,8 +130,6 @@ impl Kept {
     }
 }
 
-/// Maximum memory for all comparisons.
-const BYTES_MAX: usize = 48 << 20;
 /// Maximum comparisons of the same entries. An answer in parts needs one for each slice.
 const RANGES_MAX: usize = 64;
 /// Maximum segments of a remembered comparison, because a request lists them. They take about 1 MB there.

@@ -9,10 +9,10 @@ use logmesh_gossip::Secret;
 use logmesh_ingest::text::{self, FILE_BYTES_MAX};
 use thiserror::Error;
 
-use super::Config;
 use super::check::{self, Problem};
 use super::nearest::nearest;
 use super::settings::{SETTINGS, Setting, find};
+use super::{Config, host_memory, memory};
 
 /// What the user typed, not parsed yet.
 #[derive(Clone, Debug, Default)]
@@ -67,6 +67,7 @@ impl Loaded {
         if loaded.config.own.name.is_empty() {
             loaded.config.own.name = host_name();
         }
+        loaded.derive_memory();
         Ok(loaded)
     }
 
@@ -135,6 +136,22 @@ impl Loaded {
             serde_json::json!({ "value": value, "source": self.source(setting.key).to_string() })
         };
         SETTINGS.iter().map(|setting| (setting.key.to_owned(), entry(setting))).collect()
+    }
+
+    /// Fits the settings for memory to the host and to each other, unless the user has given them.
+    fn derive_memory(&mut self) {
+        let Self { config, sources } = self;
+        if !sources.contains_key("node.memory")
+            && let Some(spare) = host_memory::spare_bytes()
+        {
+            config.own.memory = spare.clamp(memory::BYTES_MIN, memory::DEFAULT_BYTES);
+        }
+        if !sources.contains_key("query.memory_max") {
+            config.query.memory_max = config.memory().queries as u64;
+        }
+        if !sources.contains_key("query.cache_max") {
+            config.query.cache_max = config.memory().aggregates as u64;
+        }
     }
 
     fn set(&mut self, setting: &'static Setting, value: &str, source: Source) -> Result<(), ConfigError> {

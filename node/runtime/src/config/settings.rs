@@ -172,6 +172,9 @@ settings! {
     "node.log": own.log as text, --"log LEVEL";
     /// Format of the log, which goes to the standard error: text or json.
     "node.log_format": own.log_format as log_format;
+    /// Memory of the node, from which it derives the sizes of its caches and its limits for pushes and queries. The
+    /// default is lower if the host or the node's cgroup has less to spare. See deploy/manual/performance.md.
+    "node.memory": own.memory as size in "256MiB"..="1TiB";
     /// Maximum cores that searches and sealing use together. With 0, they use all cores, or the CPU quota of the node's
     /// cgroup if it has one.
     "node.cores": own.cores as count in 0..=4096;
@@ -385,9 +388,11 @@ settings! {
     "query.concurrency": query.concurrency as count in 1..=1024;
     /// Memory for the results and groups of all running queries. New queries wait if it is used up. A metric query with
     /// more groups reads the logs several times. Other queries that need more than this alone are refused with status 400.
+    /// The default follows node.memory.
     "query.memory_max": query.memory_max as size in "8MiB"..="1TiB";
     /// Memory for the aggregates of recent metric queries, with which a refreshed chart or a rule reads only what is new.
     /// 0 turns this cache off. A request turns it off with the header `Cache-Control: no-cache`.
+    /// The default follows node.memory.
     "query.cache_max": query.cache_max as size in "0B"..="1TiB";
     /// Maximum number of clients that can follow new log entries (`logmesh tail`) on this node. Others are refused
     /// with status 429. From each other node, at most 128 are accepted.
