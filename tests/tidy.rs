@@ -341,6 +341,7 @@ const RUNTIME_MODULES: Uses = &[
     ("facts", &[]),
     ("jobs", &[]),
     ("stages", &[]),
+    ("user_work", &[]),
     ("yaml", &[]),
     ("config", &["stages"]),
     ("tls", &["config", "jobs"]),

@@ -41,14 +41,13 @@ impl Run {
         for warning in Loaded::warnings(&typed) {
             tracing::warn!("{warning}");
         }
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .thread_keep_alive(THREAD_IDLE_MAX)
-            .enable_all()
-            .build()
-            .map_err(|source| Failure::File { what: "cannot start the threads of the node".to_owned(), source })?;
+        let failure = |source| Failure::File { what: "cannot start the threads of the node".to_owned(), source };
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.thread_keep_alive(THREAD_IDLE_MAX).enable_all().build().map_err(failure)?;
+        let user_work = logmesh::user_work::start(&mut builder).map_err(failure)?;
         match runtime.block_on(logmesh::run(config, self.rejoin)) {
             Ok(Ended::Stopped) => {
-                drop(runtime);
+                drop((user_work, runtime));
                 logmesh::wait_for_searches();
                 Ok(Exit::Done)
             }
@@ -59,7 +58,7 @@ impl Run {
             Err(error) => {
                 // Do not drop the runtime here either. Its tasks would close the database while the process exits, and
                 // RocksDB aborts if it uses its global variables after their destruction.
-                std::mem::forget(runtime);
+                std::mem::forget((user_work, runtime));
                 Err(error.into())
             }
         }

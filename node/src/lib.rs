@@ -27,5 +27,5 @@ pub use logmesh_alerts::rule::file::{Namespaced, RuleError, RuleErrors, read_rul
 pub use logmesh_api as api;
 pub use logmesh_query::wait_for_searches;
 pub use logmesh_runtime::tls::{Connector, TlsError};
-pub use logmesh_runtime::{config, stages, yaml};
+pub use logmesh_runtime::{config, stages, user_work, yaml};
 pub use shell::{Ended, ReplaceError, RunError, TOKEN_FILE, find_lost, run, wait_for_signal};

@@ -72,6 +72,6 @@ pub use slices::{Progress, Slice, Sliced, Slices};
 pub use tail::{Dropped, FOLLOWERS_MAX, Feed, Follow, MeshTail, TailEvent};
 pub use tenants::Scope;
 pub use volume::{Grouping, VolumeCell, VolumeQuery, VolumeSeries};
-pub use wire::{Answer, Ask, PatternsQuery, decode_ask, encode_answer, progress};
+pub use wire::{Answer, Ask, PatternsQuery, encode_answer, progress, receive_ask};
 pub use words::WordSearch;
 pub use workers::wait_for_searches;

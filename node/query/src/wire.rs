@@ -353,8 +353,22 @@ pub(crate) fn encode_ask(version: u8, ask: &Ask) -> Bytes {
     codec::encode(version, &ask).into()
 }
 
+/// Returns a request and its version. Decodes a query on another thread, because that compiles its regular expressions.
+pub async fn receive_ask(bytes: Bytes) -> Result<(u8, Ask), DecodeError> {
+    if bytes.get(1).is_some_and(|variant| SURVEY_VARIANTS.contains(variant)) {
+        return decode_ask(&bytes);
+    }
+    // Unlike the threads for the work of users, these have no queue, in which the node would seem silent.
+    match tokio::task::spawn_blocking(move || decode_ask(&bytes)).await {
+        Ok(decoded) => decoded,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The process is ending.
+        Err(_) => std::future::pending().await,
+    }
+}
+
 /// Decodes a request of any version in [`Versions::PRESENT`]. Also returns the version, which the answer must use.
-pub fn decode_ask(bytes: &[u8]) -> Result<(u8, Ask), DecodeError> {
+fn decode_ask(bytes: &[u8]) -> Result<(u8, Ask), DecodeError> {
     let version = Versions::PRESENT.version_of(bytes);
     Ok((version, codec::decode_large(version, bytes)?))
 }
@@ -369,6 +383,8 @@ pub(super) fn is_fault_of_node(message: &str) -> bool {
     [UNREADABLE, UNREADABLE_OF_FIRST_RELEASE, PANICKED].iter().any(|start| message.starts_with(start))
 }
 
+/// The byte after the version in [`Ask::Survey`] and [`Ask::Brief`].
+const SURVEY_VARIANTS: [u8; 2] = [0, 4];
 /// The start of the message for a store that cannot be read. Coordinators recognise this text, so it must not change.
 const UNREADABLE: &str = "a node could not read its store: ";
 /// Like [`UNREADABLE`], from a node of release d39dcb6.

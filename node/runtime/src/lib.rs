@@ -17,4 +17,5 @@ pub mod recorder;
 pub mod shared_settings;
 pub mod stages;
 pub mod tls;
+pub mod user_work;
 pub mod yaml;

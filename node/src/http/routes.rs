@@ -18,8 +18,8 @@ use super::access::{self, Access};
 use super::push::{elasticsearch, grpc, refusals};
 use super::{
     admin, audit, auth, baselines, changes, dashboards, delete, forwarders, hosts, latency, limits, login, mcp,
-    openapi, page, push, read, receivers, retention, ruler, rules, saved_fields, settings, silences, tail, tokens,
-    transfer, views,
+    offload, openapi, page, push, read, receivers, retention, ruler, rules, saved_fields, settings, silences, tail,
+    tokens, transfer, views,
 };
 use crate::app::{App, SharedApp};
 use crate::auth::{Right, Rule};
@@ -36,11 +36,13 @@ pub(crate) fn router(app: SharedApp) -> Router {
         let handlers = if is_refused { handlers.route_layer(from_fn(admin::only_on_members)) } else { handlers };
         let handlers = match rule {
             Rule::Needs(Right::Push) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_push)),
-            Rule::Needs(Right::Read) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_query)),
-            Rule::Needs(Right::Save | Right::Alert | Right::Delete | Right::Metrics | Right::Admin)
-            | Rule::AnyToken
-            | Rule::Forwarder
-            | Rule::Open => handlers,
+            Rule::Needs(Right::Read) => handlers
+                .route_layer(from_fn(offload::handle))
+                .route_layer(from_fn_with_state(app.clone(), latency::time_query)),
+            Rule::Needs(Right::Save | Right::Alert | Right::Delete | Right::Admin) => {
+                handlers.route_layer(from_fn(offload::handle))
+            }
+            Rule::Needs(Right::Metrics) | Rule::AnyToken | Rule::Forwarder | Rule::Open => handlers,
         };
         router = router.route(path, handlers.route_layer(from_fn_with_state((app.clone(), rule), auth::check)));
     }

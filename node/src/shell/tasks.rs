@@ -13,7 +13,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MEMBERS_MAX;
 use logmesh_protocol::message;
 use logmesh_protocol::replica::{Input, Peer};
-use logmesh_query::{Answer, Ask, Gauge, Local, decode_ask, encode_answer, progress};
+use logmesh_query::{Answer, Ask, Gauge, Local, encode_answer, progress, receive_ask};
 use logmesh_runtime::announce::{self, PeerRefusal, Seen};
 use logmesh_runtime::jobs::{Failure, Outcome};
 use logmesh_runtime::mesh::Join;
@@ -194,7 +194,7 @@ impl Requests {
                 if forwarders::is_request(&request.body) {
                     return forwarders::answer(app, request).await;
                 }
-                match decode_ask(&request.body) {
+                match receive_ask(request.body.clone()).await {
                     // Live tails run until their clients end them. They have a limit of their own, so they need no permit.
                     Ok((_, Ask::Follow(follow))) => local.serve_tail(&follow, request.reply).await,
                     Ok((version, ask)) => answer((version, ask), request, (&answers, &local)).await,

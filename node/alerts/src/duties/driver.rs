@@ -11,6 +11,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::jobs::{Failure, Outcome};
 use logmesh_runtime::mesh::{Join, Mesh};
+use logmesh_runtime::user_work;
 use logmesh_store::Store;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
@@ -200,7 +201,7 @@ impl<'a> Driver<'a> {
         let (duty, turn) = (turn.key.clone(), Turn { key: key.to_owned(), ..turn });
         let key = duty.clone();
         let task = self.turns.spawn(async move {
-            let state = AssertUnwindSafe(async { evaluate(turn).await }).catch_unwind().await.ok();
+            let state = AssertUnwindSafe(user_work::run(async move { evaluate(turn).await })).catch_unwind().await.ok();
             match state.as_ref().map(Vec::len) {
                 None => error!(duty, "an evaluation of rules has failed; this is a bug"),
                 Some(bytes) if bytes > STATE_BYTES_MAX => {
