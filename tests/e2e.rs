@@ -47,6 +47,7 @@ mod kill_in_turn;
 mod kubernetes;
 mod llms;
 mod malformed;
+mod memory;
 mod neighbours;
 mod openapi;
 mod outsiders;

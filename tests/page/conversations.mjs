@@ -1,7 +1,7 @@
 // Requests to a language model, in the forms that instrumentations send, are found and shown as conversations.
 
 import assert from "node:assert/strict";
-import { eventually, finds, look, push, run, search } from "./browser.mjs";
+import { eventually, finds, look, nodes, push, run, search } from "./browser.mjs";
 
 const rules = Array.from({ length: 10_500 }, (_, at) => `Rule ${at}: a "parcel" to Zürich needs a label.\n`);
 const question = `${rules.join("")}Where is my xylophone?`;
@@ -69,4 +69,12 @@ await run(async open => {
   await look(page, "light");
   await conversation.getByRole("button", { name: /^Show all/ }).click();
   assert((await conversation.getByRole("group", { name: "The whole text" }).textContent()) === question);
+
+  // These prompts are too large for one answer, so a panel shows fewer.
+  await push(Array.from({ length: 70 }, (_, at) => ({ labels: { app: "large" }, line: `${at} ${"x".repeat(5e5)}` })));
+  const body = JSON.stringify({ dashboard: { name: "Prompts", panels: [{ query: '{app="large"}' }] } });
+  const headers = { "content-type": "application/json" };
+  const { id } = await (await fetch(`${nodes[0]}/logmesh/v1/dashboard`, { method: "POST", headers, body })).json();
+  await page.goto(`${nodes[0]}/dashboards?id=${id}`);
+  await page.locator(".tile", { hasText: "newest 10" }).waitFor();
 });

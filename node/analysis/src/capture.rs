@@ -2,9 +2,9 @@
 
 use logmesh_base::record::DETECTED_LEVEL;
 use logmesh_logql::{
-    FormatValue, LabelFormat, LabelPick, LogExpr, MatchOp, Matcher, Selector, Stage, label_of, parse, parse_selector,
+    FormatValue, LabelFormat, LabelPick, LogExpr, MatchOp, Matcher, RegexAllowance, Selector, Stage, label_of, parse,
 };
-use logmesh_template::regexes::grouped;
+use logmesh_template::regexes::{anchored, grouped};
 use thiserror::Error;
 
 use crate::needs::tested_names;
@@ -48,9 +48,12 @@ impl Capture {
         if expression.len() + selectors.iter().map(|text| text.len()).sum::<usize>() > TEXT_BYTES_MAX {
             return Err(CaptureError::TooLarge);
         }
-        let mut matchers = Vec::new();
+        let (mut matchers, mut allowance) = (Vec::new(), RegexAllowance::new(COST_MAX));
         for text in selectors {
-            let parsed = parse_selector(text).map_err(|error| CaptureError::Syntax("selector", error.to_string()))?;
+            let parsed = allowance.parse_selector(text).map_err(|error| match allowance.is_used_up() {
+                true => CaptureError::TooLarge,
+                false => CaptureError::Syntax("selector", error.to_string()),
+            })?;
             matchers.extend(parsed.selector().matchers.iter().cloned());
         }
         matchers.retain(|matcher| !all_streams().selector.matchers.contains(matcher));
@@ -103,6 +106,14 @@ impl Capture {
         }
     }
 
+    /// Returns whether the expressions of the selector fit into `allowance`. Older releases have saved selectors of any cost.
+    pub fn fits(&self, allowance: &mut RegexAllowance) -> bool {
+        self.selector.matchers.iter().filter(|it| matches!(it.op, MatchOp::Match | MatchOp::NotMatch)).all(|matcher| {
+            allowance.spent += anchored(&matcher.value).map_or(0, |regex| regex.cost);
+            !allowance.is_used_up()
+        })
+    }
+
     fn expression_for(&self, group: &str) -> String {
         let renamed = format!("(?P<{group}>");
         ["(?P<", "(?<"]
@@ -130,5 +141,6 @@ const TAKEN: [&str; 4] = ["level", DETECTED_LEVEL, "service", "service_name"];
 const NAME_BYTES_MAX: usize = 64;
 /// Maximum size of the selector and the expression together.
 const TEXT_BYTES_MAX: usize = 1024;
-/// Maximum cost of the expression. The page adds several to a query, whose own expressions must still fit.
+/// Maximum cost of the expression, and of those in the selector. The page adds several fields to a query, whose own
+/// expressions must still fit.
 const COST_MAX: usize = 512 << 10;

@@ -49,6 +49,12 @@ pub enum JoinError {
         quality::CLASSES_MAX
     )]
     Classes,
+    /// A name is too long.
+    #[error(
+        "a variant, version, group or class has more than {} bytes; choose a field with shorter values",
+        names::NAME_BYTES_MAX
+    )]
+    LongName,
     /// The range has too many steps.
     #[error("the time range has more than {} steps; choose a longer --step", quality::STEPS_MAX)]
     Steps,

@@ -43,6 +43,9 @@ impl<const LISTS: usize> Names<LISTS> {
 
     /// Returns the number of a name in a list, and adds the name if it is new.
     pub(crate) fn number(&self, list: usize, name: &str) -> Result<u8, JoinError> {
+        if name.len() > NAME_BYTES_MAX {
+            return Err(JoinError::LongName);
+        }
         let names = &mut self.lists.lock()[list];
         let at = names.iter().position(|known| known == name).unwrap_or(names.len());
         let (max, error) = self.limits[list];
@@ -98,3 +101,5 @@ pub(crate) const GROUPS: usize = 1;
 pub const VARIANTS_MAX: usize = 20;
 /// Maximum groups of an experiment. With more, the query fails.
 pub const GROUPS_MAX: usize = 100;
+/// Maximum size of a name, because a report repeats it many times. With a longer one, the query fails.
+pub(crate) const NAME_BYTES_MAX: usize = 4 << 10;

@@ -3,6 +3,8 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use crate::error::EvalError;
+
 /// The memory that one stage of a query may use for groups: a scan, the merged results, or the operators.
 #[derive(Clone, Debug)]
 pub struct Budget {
@@ -20,7 +22,7 @@ pub trait Pool: Debug + Send + Sync {
 }
 
 /// Memory from the pool of a budget. Dropping it returns the memory.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Lease {
     budget: Budget,
     bytes: usize,
@@ -65,6 +67,12 @@ impl Lease {
     pub fn cover(&mut self, bytes: usize) -> bool {
         let wanted = bytes - bytes % LEASE_UNIT_BYTES;
         wanted == self.bytes || self.resize(wanted) || bytes <= self.budget.bytes_max / GUARANTEED_DIVISOR
+    }
+
+    /// Like [`Lease::cover`], for a holder that cannot use less.
+    #[inline]
+    pub fn charge(&mut self, bytes: usize) -> Result<(), EvalError> {
+        if self.cover(bytes) { Ok(()) } else { Err(EvalError::Crowded) }
     }
 
     fn resize(&mut self, bytes: usize) -> bool {

@@ -1,5 +1,7 @@
 //! The errors of queries, one enum per operation. Clients see all of them.
 
+use std::borrow::Cow;
+
 use logmesh_template::Interrupted;
 use logmesh_template::regexes::RegexError;
 use serde::{Deserialize, Serialize};
@@ -15,6 +17,15 @@ pub struct ParseError {
     pub column: usize,
     /// What is wrong.
     pub message: String,
+}
+
+/// Returns a text for a message. Beyond `bytes_max`, it loses its middle, because causes and advice stand at the ends.
+pub fn abridged(text: &str, bytes_max: usize) -> Cow<'_, str> {
+    if text.len() <= bytes_max {
+        return text.into();
+    }
+    let (head, tail) = (text.floor_char_boundary(bytes_max / 2), text.ceil_char_boundary(text.len() - bytes_max / 2));
+    format!("{}…{}", &text[..head], &text[tail..]).into()
 }
 
 /// Returns the position for the message, or an empty string if the error concerns a whole expression.
@@ -145,6 +156,15 @@ pub enum EvalError {
          a longer step or select fewer lines"
     )]
     MemoryMax(u64),
+    /// The query makes more than this number of bytes of labels out of much shorter texts.
+    #[error(
+        "the query computes more than {0} bytes of labels that are far longer than their lines; group by fewer or shorter \
+         labels"
+    )]
+    Inflated(u64),
+    /// The pool of the scan's budget is empty. The node runs the scan again in its turn, so no client or peer sees this.
+    #[error("other queries use the memory that the scan needs")]
+    Crowded,
 }
 
 impl From<Interrupted> for EvalError {

@@ -17,6 +17,7 @@ mod exact;
 mod field_paths;
 mod fingerprint;
 mod groups;
+mod inflation;
 mod ip;
 mod lexer;
 mod parser;
@@ -46,7 +47,7 @@ pub use ast::{
 };
 pub use budget::{Budget, Lease, Pool};
 pub use distribution::Distribution;
-pub use error::{EvalError, ParseError, PlanError, TimeError};
+pub use error::{EvalError, ParseError, PlanError, TimeError, abridged};
 pub use exact::{CompactSum, ExactSum, Moments};
 pub use field_paths::json_field_paths;
 pub use fingerprint::Fingerprint;
@@ -54,7 +55,7 @@ pub use groups::{GroupsPart, Pass, limit_threads};
 pub use lexer::{skip_blank, token_len};
 pub use parser::{
     NESTING_MAX, QUERY_BYTES_MAX, REGEXES_MAX, RegexAllowance, TERMS_MAX, parse, parse_quantity, parse_request,
-    parse_selector, with_lower_keywords,
+    parse_selector, parse_stored_selector, with_lower_keywords,
 };
 pub use partial::{Entry, Pane, Partial, SeriesPart};
 pub use phrase::Phrase;
@@ -68,12 +69,12 @@ pub use plan::{
 };
 pub use predicate::Predicate;
 pub use repeated::{Repeated, Source};
-pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntry, write_streams};
+pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntry, json_string_bytes, write_streams};
 pub use root::{Merge, MergedEntry, Scanner};
 pub use row_pipeline::RowPipeline;
 pub use runner::{
-    Counter, EntryReader, FieldEntry, FieldReader, FieldSample, FieldScan, Implied, Layer, Picker, ReadEntry,
-    ReadField, Runner, Stats, label_of, lines_bytes, rows_within, unwrapped,
+    Counter, EntryReader, FIXED_KEYS_BYTES_MAX, FieldEntry, FieldReader, FieldSample, FieldScan, Implied, Layer,
+    Picker, ReadEntry, ReadField, Runner, Stats, label_of, lines_bytes, rows_within, unwrapped,
 };
 pub use selector::StreamMatcher;
 pub use series_labels::SeriesLabels;

@@ -107,6 +107,13 @@ pub fn parse_selector(text: &str) -> Result<StreamMatcher, ParseError> {
     Parser::new(text)?.stream_matcher()
 }
 
+/// Parses a selector that [`parse_selector`] has accepted before, without compiling its regular expressions.
+pub fn parse_stored_selector(text: &str) -> Result<Selector, ParseError> {
+    let mut parser = Parser { compiles_matchers: false, ..Parser::new(text)? };
+    let selector = parser.selector_lenient()?;
+    parser.expect_end().map(|()| selector)
+}
+
 /// Parses a number, a duration or a size, as in a label filter. Returns `None` for any other text.
 pub fn parse_quantity(text: &str) -> Option<Quantity> {
     let size = text.strip_prefix('-').unwrap_or(text);
@@ -129,6 +136,7 @@ pub(crate) struct Parser<'t> {
     terms: usize,
     regexes: usize,
     allowance: Option<RegexAllowance>,
+    compiles_matchers: bool,
 }
 
 impl<'t> Parser<'t> {
@@ -146,6 +154,7 @@ impl<'t> Parser<'t> {
             terms: 0,
             regexes: 0,
             allowance: None,
+            compiles_matchers: true,
         })
     }
 

@@ -1,5 +1,7 @@
 //! Query results, and their JSON format as in Loki's API.
 
+mod size;
+
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -7,6 +9,7 @@ use logmesh_base::record::Labels;
 use logmesh_base::time::Timestamp;
 
 use crate::series_labels::SeriesLabels;
+pub use size::json_string_bytes;
 
 /// The result of a query.
 #[derive(Clone, Debug, PartialEq)]

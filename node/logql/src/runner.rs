@@ -23,6 +23,7 @@ use logmesh_base::rows::Rows;
 use logmesh_base::time::{TimeRange, Timestamp};
 use logmesh_template::Interrupt;
 
+use crate::budget::{Budget, Lease};
 use crate::error::{EvalError, PlanError};
 use crate::partial::Partial;
 use crate::plan::{Grid, Leaf, Part, Work};
@@ -36,6 +37,7 @@ use limits::Limits;
 use log::LogRunner;
 use metric::LeafRunner;
 pub use picker::Picker;
+pub use series::FIXED_KEYS_BYTES_MAX;
 use series::SeriesTable;
 pub(crate) use top::{Found, Top, space_out};
 
@@ -82,7 +84,7 @@ impl Runner {
             Work::Metric { leaves, grid } => {
                 let mut leaves = leaf_runners(leaves, *grid, part.matchers())?;
                 let of_pass = |allowance| Limits::of_pass(allowance, &mut tables(&mut leaves));
-                let limits = part.allowance().map_or(Limits::Fixed, of_pass);
+                let limits = part.allowance().map_or_else(|| Limits::Fixed(Lease::default()), of_pass);
                 part.cuts().iter().for_each(|cuts| leaves.iter_mut().for_each(|leaf| leaf.begin_cells(cuts)));
                 Kind::Metric(leaves, limits)
             }
@@ -100,6 +102,24 @@ impl Runner {
             }
         };
         Self { kind }
+    }
+
+    /// Takes the memory that passes cannot divide from the pool of `budget`. Without it, the runner fails with
+    /// [`EvalError::Crowded`].
+    pub fn charging(mut self, budget: &Budget) -> Self {
+        match &mut self.kind {
+            Kind::Log(log) => log.lease = budget.lease(),
+            Kind::Metric(leaves, limits) => {
+                if let Limits::Fixed(lease) = limits {
+                    *lease = budget.lease();
+                }
+                for leaf in leaves {
+                    leaf.series().growth = budget.lease();
+                    leaf.by_step.iter_mut().for_each(|table| table.growth = budget.lease());
+                }
+            }
+        }
+        self
     }
 
     /// Returns whether the runner stopped because it needs the text of a line for an error message, but the rows came
@@ -122,7 +142,9 @@ impl Runner {
             Kind::Metric(leaves, limits) => {
                 for at in 0..leaves.len() {
                     let before = leaves[at].series().size_bytes();
+                    leaves[at].series().begin_block();
                     leaves[at].add_rows(rows)?;
+                    leaves[at].series().end_block();
                     if at + 1 == leaves.len() || leaves[at].series().size_bytes() > before + UNCHECKED_BYTES_MAX {
                         cells::limit(leaves, limits)?;
                     }

@@ -9,10 +9,13 @@ use std::time::Duration;
 
 use logmesh_logql::{Budget, Pool};
 use logmesh_runtime::limits::{Exceeded, Readers, Slot};
+use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
+
+use super::error::QueryError;
 
 /// The limits on the queries that this node coordinates.
 #[derive(Debug)]
@@ -22,6 +25,8 @@ pub struct Admission {
     waiting: Arc<Semaphore>,
     kibibytes: Arc<Semaphore>,
     kibibytes_max: usize,
+    /// One answer at a time may be written without memory, so that answers do not wait for each other in a circle.
+    excess: Arc<Semaphore>,
 }
 
 /// Permission to run a query. When it is dropped, the next query can run.
@@ -37,6 +42,9 @@ pub struct Memory {
     kibibytes: Arc<Semaphore>,
     kibibytes_max: usize,
     held: Mutex<OwnedSemaphorePermit>,
+    /// See [`Admission::excess`].
+    excess: Arc<Semaphore>,
+    exceeding: Mutex<Option<OwnedSemaphorePermit>>,
     /// The query counts for its tenants while it holds memory. Otherwise, unread answers of one tenant could hold all of it.
     _slots: Vec<Slot>,
 }
@@ -54,6 +62,15 @@ pub(crate) enum NoMemory {
     TooLarge,
 }
 
+impl From<NoMemory> for QueryError {
+    fn from(error: NoMemory) -> Self {
+        match error {
+            NoMemory::Busy => Self::Busy(error.to_string()),
+            NoMemory::TooLarge => Self::invalid(error),
+        }
+    }
+}
+
 impl Admission {
     /// Allows `queries_max` queries at once, whose results may take `bytes_max` together.
     pub fn new(queries_max: usize, bytes_max: u64) -> Self {
@@ -63,6 +80,7 @@ impl Admission {
             waiting: Arc::new(Semaphore::new(WAITING_PER_QUERY * queries_max)),
             kibibytes: Arc::new(Semaphore::new(kibibytes_max)),
             kibibytes_max,
+            excess: Arc::new(Semaphore::new(1)),
         }
     }
 
@@ -92,9 +110,10 @@ impl Admission {
             let query = self.queries.clone().acquire_owned().await.ok()?;
             let held = self.kibibytes.clone().acquire_many_owned(FIRST_KIBIBYTES).await.ok()?;
             let (kibibytes, kibibytes_max) = (self.kibibytes.clone(), self.kibibytes_max);
+            let (excess, exceeding) = (self.excess.clone(), Mutex::default());
             Some(Admitted {
                 query: Mutex::new(query),
-                memory: Memory { kibibytes, kibibytes_max, held: Mutex::new(held), _slots: slots },
+                memory: Memory { kibibytes, kibibytes_max, held: Mutex::new(held), excess, exceeding, _slots: slots },
             })
         };
         Ok(timeout_at(deadline, admitted).await.ok().flatten())
@@ -114,6 +133,22 @@ impl Admitted {
         let permit = timeout(MEMORY_WAIT, memory.kibibytes.clone().acquire_many_owned(more)).await;
         let Ok(Ok(permit)) = permit else { return Err(NoMemory::Busy) };
         memory.held.lock().merge(permit);
+        Ok(())
+    }
+
+    /// Reserves the memory in which a result becomes an answer of `bytes`. Blocks for up to [`MEMORY_WAIT`].
+    pub(super) fn reserve_answer(&self, bytes: usize) -> Result<(), NoMemory> {
+        let (memory, began) = (&self.memory, std::time::Instant::now());
+        let wanted = ANSWER_COPIES * (bytes >> 10);
+        if wanted > memory.kibibytes_max && bytes > ANSWER_BYTES_ALLOWED {
+            return Err(NoMemory::TooLarge);
+        }
+        while !memory.try_hold(wanted) {
+            if began.elapsed() >= MEMORY_WAIT || Interrupt::is_raised_here() {
+                return Err(NoMemory::Busy);
+            }
+            std::thread::sleep(MEMORY_PAUSE);
+        }
         Ok(())
     }
 
@@ -146,7 +181,8 @@ impl Admitted {
     pub(super) fn beside(&self) -> Self {
         let Memory { kibibytes, kibibytes_max, held, .. } = &self.memory;
         let (kibibytes, held) = (kibibytes.clone(), Mutex::new(take_part(&mut held.lock(), 0)));
-        let memory = Memory { kibibytes, kibibytes_max: *kibibytes_max, held, _slots: Vec::new() };
+        let (excess, exceeding) = (self.memory.excess.clone(), Mutex::default());
+        let memory = Memory { kibibytes, kibibytes_max: *kibibytes_max, held, excess, exceeding, _slots: Vec::new() };
         Self { query: Mutex::new(take_part(&mut self.query.lock(), 0)), memory }
     }
 
@@ -158,10 +194,24 @@ impl Admitted {
 }
 
 impl Memory {
+    /// Returns whether the query holds this much now, or may exceed the memory.
+    fn try_hold(&self, kibibytes: usize) -> bool {
+        let (mut held, mut exceeding) = (self.held.lock(), self.exceeding.lock());
+        let missing = u32::try_from(kibibytes.saturating_sub(held.num_permits())).unwrap_or(u32::MAX);
+        if let Ok(more) = self.kibibytes.clone().try_acquire_many_owned(missing) {
+            held.merge(more);
+            return true;
+        }
+        *exceeding = exceeding.take().or_else(|| self.excess.clone().try_acquire_owned().ok());
+        exceeding.is_some()
+    }
+
     fn shrink(&self, kibibytes: usize) {
         let mut held = self.held.lock();
         let excess = held.num_permits().saturating_sub(kibibytes);
         drop(held.split(excess));
+        // An answer is usually a little larger than its result. That alone must not let a slow client delay others.
+        self.exceeding.lock().take_if(|_| kibibytes <= ANSWER_COPIES * held.num_permits());
     }
 }
 
@@ -254,6 +304,12 @@ const STAGES: usize = 4;
 const FIRST_KIBIBYTES: u32 = 1 << 10;
 /// Maximum time that a running query waits for more memory. A guess.
 const MEMORY_WAIT: Duration = Duration::from_secs(5);
+/// Time between two attempts of a thread that waits for memory.
+const MEMORY_PAUSE: Duration = Duration::from_millis(5);
+/// An answer exists next to its result, and then next to the response that contains it.
+const ANSWER_COPIES: usize = 2;
+/// An answer may have this size even if `query.memory_max` is small. Enough for the maximum of points or entries.
+const ANSWER_BYTES_ALLOWED: usize = 80 << 20;
 
 #[cfg(test)]
 mod tests {

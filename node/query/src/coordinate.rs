@@ -31,6 +31,7 @@ use super::archived::Rest;
 use super::effort::{Gauge, decode_effort};
 use super::error::QueryError;
 use super::explain::{decode_report, for_client};
+use super::listing;
 use super::local::Local;
 use super::older::note_older_readers;
 use super::pacing::{Moving, Pacer};
@@ -83,6 +84,8 @@ pub(super) struct ScanResults {
     pub(super) rows_kept: u64,
     /// Sealed blocks that were decompressed.
     pub(super) blocks: u64,
+    /// Whether a node has cut its listing.
+    pub(super) is_cut: bool,
     /// Number of nodes that took part.
     pub(super) nodes: u64,
     /// How the query was answered, as far as its scope may know.
@@ -162,6 +165,9 @@ impl Coordinator {
                         results.explanation.seconds.scan += began.elapsed().as_secs_f64();
                     }
                     behind.into_iter().for_each(|missing| results.completeness.note_archive(missing));
+                    if results.is_cut {
+                        results.completeness.note_unsure(listing::CUT);
+                    }
                     locked_out.note_in(&mut results.completeness);
                     results.note_releases(&self.seen.borrow(), &work);
                     results.note_sources(scope, &query, last_orders);
@@ -228,12 +234,13 @@ impl Coordinator {
                 }
             }
         }
+        let is_cut = report.as_ref().is_some_and(|report| report.is_cut);
         let (report, streams) = report.map_or((None, None), |report| (Some(report.scan), report.streams));
         let scan = NodeScan { node: node.to_string(), seconds: began.elapsed().as_secs_f64(), report };
         if parts.is_empty() {
             Err(Failure::Silent("empty answer".to_owned()))
         } else {
-            Ok(Parts { parts, scan, streams, note })
+            Ok(Parts { parts, scan, streams, note, is_cut })
         }
     }
 
@@ -293,6 +300,7 @@ pub(super) struct Parts {
     pub(super) note: Option<ArchiveNote>,
     scan: NodeScan,
     streams: Option<Vec<u64>>,
+    is_cut: bool,
 }
 
 impl Parts {
@@ -328,7 +336,7 @@ impl Failure {
     pub(super) fn into_error(self, node: NodeId) -> Option<QueryError> {
         match self {
             Self::Work(message) if is_fault_of_node(&message) => Some(QueryError::NodeFailed(message)),
-            Self::Work(message) => Some(QueryError::Invalid(message)),
+            Self::Work(message) => Some(QueryError::invalid(message)),
             Self::Busy(message) => Some(QueryError::Busy(message)),
             Self::Unvouched => None,
             Self::Silent(reason) => {
@@ -425,8 +433,9 @@ impl ScanResults {
     }
 
     /// Adds the result of one scan. Returns the batches that the node could not read.
-    pub(super) fn add(&mut self, Parts { parts, scan, streams, note: _ }: Parts) -> Vec<(SegmentId, SeqSet)> {
+    pub(super) fn add(&mut self, Parts { parts, scan, streams, is_cut, note: _ }: Parts) -> Vec<(SegmentId, SeqSet)> {
         self.explanation.add_node(scan);
+        self.is_cut |= is_cut;
         self.sharing.add_scan(streams);
         let mut unreadable = Vec::new();
         for scanned in parts {

@@ -141,7 +141,8 @@ impl Sliced for Count {
         if self.has_many_values {
             return Err(in_terms_of_counts(error));
         }
-        if matches!(self.tally, Tally::Values { .. }) && error.is(&EvalError::SeriesMax(DISTINCT_MAX)) {
+        let causes = [EvalError::SeriesMax(DISTINCT_MAX), EvalError::MemoryMax(logql::FIXED_KEYS_BYTES_MAX as u64)];
+        if matches!(self.tally, Tally::Values { .. }) && causes.iter().any(|cause| error.is(cause)) {
             self.has_many_values = true;
             return Ok(());
         }

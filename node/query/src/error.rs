@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use logmesh_logql::EvalError;
+use logmesh_logql::{EvalError, abridged};
 use logmesh_runtime::limits::Exceeded;
 use thiserror::Error;
 
@@ -42,7 +42,7 @@ pub enum QueryError {
 impl QueryError {
     /// Returns [`QueryError::Invalid`] with the message of `error`.
     pub(super) fn invalid(error: impl Display) -> Self {
-        Self::Invalid(error.to_string())
+        Self::Invalid(message_of(error))
     }
 
     /// Returns whether the evaluation failed with `error`. Compares the messages, because nodes send errors as text.
@@ -50,3 +50,11 @@ impl QueryError {
         *self == Self::invalid(error)
     }
 }
+
+/// Returns the message of an error, which can quote lines, labels and queries of any size.
+pub(super) fn message_of(error: impl Display) -> String {
+    abridged(&error.to_string(), MESSAGE_BYTES_MAX).into_owned()
+}
+
+/// The size beyond which a message loses its middle.
+const MESSAGE_BYTES_MAX: usize = 4000;

@@ -15,6 +15,9 @@ pub(crate) struct Report {
     pub(super) scan: ScanReport,
     /// The hashes of the streams that a metric query has read, if they are few.
     pub(super) streams: Option<Vec<u64>>,
+    /// Whether a listing lacks items.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_cut: bool,
 }
 
 /// Returns the report of a node whose scans had these details.

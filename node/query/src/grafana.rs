@@ -9,6 +9,7 @@ use logmesh_logql::{LogExpr, QueryParams, Stage, parse_request, pretty};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
 use super::error::QueryError;
+use super::fitting::fitting;
 use super::service::QueryService;
 use super::tenants::Scope;
 
@@ -18,6 +19,13 @@ type Lines = BTreeSet<(Timestamp, String, BTreeSet<(String, String)>)>;
 impl QueryService {
     /// Returns a query in Loki's LogQL, with a note if it is seen to have another result.
     pub async fn for_grafana(&self, scope: &Scope, text: &str, range: TimeRange) -> Result<Translation, QueryError> {
+        fitting(TRIED_LINES, |limit| {
+            self.tried(scope, text, QueryParams { limit, ..QueryParams::range(range.start, range.end, Duration::ZERO) })
+        })
+        .await
+    }
+
+    async fn tried(&self, scope: &Scope, text: &str, params: QueryParams) -> Result<Translation, QueryError> {
         let (mut expr, mut is_equal) = (parse_request(text).map_err(QueryError::invalid)?, true);
         let names = BTreeSet::from_iter(text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
         let mut logs = logs_of(&mut expr);
@@ -26,14 +34,14 @@ impl QueryService {
             return Err(QueryError::invalid(format!("more than {LOGS_MAX} parts of the query have |*, !* or fields")));
         }
         for log in logs {
-            let (mut forms, expected) = (loki_forms(log), self.newest(scope, log, range, &names).await?);
+            let (mut forms, expected) = (loki_forms(log), self.newest(scope, log, &params, &names).await?);
             // Grafana keeps the form, and access logs may arrive later.
             if names.iter().any(|name| is_access_field(name)) {
                 forms.reverse();
             }
             let mut equal = None;
             for form in &forms {
-                if equal.is_none() && self.newest(scope, form, range, &names).await? == expected {
+                if equal.is_none() && self.newest(scope, form, &params, &names).await? == expected {
                     equal = Some(form);
                 }
             }
@@ -48,11 +56,10 @@ impl QueryService {
         &self,
         scope: &Scope,
         log: &LogExpr,
-        range: TimeRange,
+        params: &QueryParams,
         names: &BTreeSet<&str>,
     ) -> Result<Lines, QueryError> {
-        let params = QueryParams { limit: TRIED_LINES, ..QueryParams::range(range.start, range.end, Duration::ZERO) };
-        let (streams, _) = self.read_streams(scope, log.clone(), &params).await?;
+        let (streams, _) = self.read_streams(scope, log.clone(), params).await?;
         let is_named = |(name, value): &(String, String)| !value.is_empty() && names.contains(name.as_str());
         let entries = streams.into_iter().flat_map(|stream| stream.entries);
         Ok(entries

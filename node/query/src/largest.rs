@@ -95,7 +95,7 @@ impl QueryService {
         log.stages.push(Stage::Keep(vec![LabelPick::Name(label.to_owned())]));
         let sample =
             QueryParams { limit: SAMPLE_LINES, ..QueryParams::range(start.saturating_sub(window), end, window) };
-        let (streams, _) = self.read_streams(scope, log, &sample).await?;
+        let (streams, _) = self.read_sample(scope, log, &sample).await?;
         Ok(values_of(&streams, label, usize::try_from(values_max).unwrap_or(usize::MAX)))
     }
 }

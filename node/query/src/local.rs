@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use logmesh_api::explain::ArchiveTraffic;
-use logmesh_logql::Budget;
+use logmesh_logql::{Budget, EvalError};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::{LocalScan, ScanOrder, Selection};
 use logmesh_protocol::replica::Input;
@@ -18,12 +18,13 @@ use logmesh_runtime::limits::Limiter;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_store::{Foreign, Store};
 use logmesh_template::Interrupt;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
 use tracing::warn;
 
 use super::admit::{Admitted, NoMemory};
 use super::archived::{Outage, RangeReader};
 use super::cache::{Cache, Context};
+use super::error::message_of;
 use super::mask::Deleted;
 use super::tail::Feed;
 use super::tenants::Scope;
@@ -47,6 +48,8 @@ pub struct Local {
     cache: Arc<Cache>,
     /// The memory of a scan for its groups.
     budget: Budget,
+    /// Whether scans have [`Lane::excess`].
+    may_exceed: bool,
     /// The limits of tenants.
     pub(super) limiter: Arc<Limiter>,
     /// The batches that this node accepts, for tails.
@@ -59,6 +62,8 @@ pub struct Local {
 struct Lane {
     scans: Arc<Semaphore>,
     turns: Turns,
+    /// One scan at a time may build its result without memory from the pool. So scans never hold memory while they wait for more.
+    excess: Semaphore,
 }
 
 /// A scan for the threads that search.
@@ -74,7 +79,7 @@ struct Job {
 impl Lane {
     fn new(long_scans_max: usize) -> Arc<Self> {
         let scans = Arc::new(Semaphore::new(SCANS_PER_LONG_SCAN * long_scans_max));
-        Arc::new(Self { scans, turns: Turns::new(long_scans_max) })
+        Arc::new(Self { scans, turns: Turns::new(long_scans_max), excess: Semaphore::new(1) })
     }
 }
 
@@ -112,7 +117,21 @@ impl Local {
     ) -> Self {
         let (stored, archived) = (Lane::new(1), Lane::new(1));
         let (outage, (archive, counts, cache, budget)) = (Arc::new(Outage::new()), Default::default());
-        Self { mesh, store, stored, archived, archive, outage, counts, cache, budget, limiter, feed, deleted }
+        Self {
+            mesh,
+            store,
+            stored,
+            archived,
+            archive,
+            outage,
+            counts,
+            cache,
+            budget,
+            may_exceed: false,
+            limiter,
+            feed,
+            deleted,
+        }
     }
 
     /// Runs as many long scans at once as fit into `bytes`, and half as many of the archive. Further scans wait.
@@ -156,7 +175,8 @@ impl Local {
         if !ask.is_scan() {
             return self.attempt(ask, Interrupt::default()).await;
         }
-        self.lane(&ask).turns.run(|postponed| self.attempt(ask.clone(), postponed)).await
+        let answer = self.scan_in_turn(&ask).await;
+        if is_crowded(&answer) { Box::pin(self.scan_in_excess(&ask)).await.0 } else { answer }
     }
 
     /// Returns whether this node is ready to scan for another coordinator. Waits a little if it has just started.
@@ -177,11 +197,27 @@ impl Local {
             let local = self.clone().within(self.budget.clone().sharing(loan.clone()));
             async move { (local.attempt(ask, postponed).await, loan) }
         };
-        let (answer, loan) = self.lane(&ask).turns.run(attempt).await;
+        let (mut answer, mut loan) = self.lane(&ask).turns.run(attempt).await;
+        let _excess;
+        if is_crowded(&answer) {
+            // Frees the memory of the first attempt.
+            loan = admitted.loan();
+            (answer, _excess) = Box::pin(self.scan_in_excess(&ask)).await;
+        }
         if let Answer::Scanned(scanned) = &answer {
             admitted.reserve_after(&loan, scanned.outcome.size_bytes()).await?;
         }
         Ok(answer)
+    }
+
+    async fn scan_in_turn(&self, ask: &Ask) -> Answer {
+        self.lane(ask).turns.run(|postponed| self.attempt(ask.clone(), postponed)).await
+    }
+
+    /// Repeats a scan that has found no memory. The next such scan waits until the permit is dropped.
+    async fn scan_in_excess(&self, ask: &Ask) -> (Answer, SemaphorePermit<'_>) {
+        let permit = self.lane(ask).excess.acquire().await.expect("the semaphore is never closed");
+        (Self { may_exceed: true, ..self.clone() }.scan_in_turn(ask).await, permit)
     }
 
     fn lane(&self, ask: &Ask) -> &Lane {
@@ -263,7 +299,10 @@ impl Local {
 
     /// Runs a scan on a thread with a low priority. Dropping the future cancels it.
     async fn run(&self, job: Job, postponed: Interrupt) -> Result<Scanned, String> {
-        let Job { store, scope, work, selection, cancelled, permit } = job;
+        let Job { store, mut scope, work, selection, cancelled, permit } = job;
+        if !self.may_exceed {
+            scope.budget = self.budget.clone();
+        }
         let mut work =
             if let Work::Pass(part, pass) = work { Work::Part(part.for_pass(pass, self.budget.clone())) } else { work };
         match &mut work {
@@ -286,7 +325,7 @@ impl Local {
             counts.cancelled.fetch_add(u64::from(cancelled.is_raised() && !postponed.is_raised()), Ordering::Relaxed);
             // Release the permit only now, because a cancelled scan occupies its thread until it stops.
             drop(permit);
-            answer.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            answer.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map_err(message_of)
         });
         let answer = run.await;
         drop(cancel);
@@ -314,6 +353,10 @@ impl Local {
             self.mesh.tell(input).await;
         }
     }
+}
+
+fn is_crowded(answer: &Answer) -> bool {
+    matches!(answer, Answer::Failed(message) if *message == EvalError::Crowded.to_string())
 }
 
 /// Maximum concurrent scans for each long one. A guess.

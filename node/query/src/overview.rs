@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use logmesh_analysis::compare::{Choice, Comparison, LineSet, Report, SampleLimit, Samples};
 use logmesh_analysis::miner::{LevelPart, Pattern, merge_patterns};
-use logmesh_logql::{self as logql, Expr, LogExpr, QueryParams, Stage};
+use logmesh_logql::{self as logql, Expr, LogExpr, QueryParams, Stage, json_string_bytes};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::TimeRange;
 
@@ -12,6 +12,8 @@ use super::coordinate::ScanResults;
 use super::error::QueryError;
 use super::evaluate::streams_of;
 use super::fields::FieldTable;
+use super::fitting::{fitting, note_sample};
+use super::listing::allowing_cut;
 use super::service::{Evaluated, QueryService};
 use super::tenants::Scope;
 use super::volume::{VolumeMerge, VolumeQuery, VolumeSeries};
@@ -28,14 +30,9 @@ pub struct StreamSet {
 impl QueryService {
     /// Returns the labels of each stream.
     pub async fn streams(&self, scope: &Scope, set: StreamSet) -> Result<Evaluated<BTreeSet<Labels>>, QueryError> {
-        let ScanResults { outcomes, completeness, admitted, .. } = self.list(scope, set, Listing::Streams).await?;
-        let mut streams = BTreeSet::new();
-        for outcome in outcomes {
-            if let Outcome::Streams(found) = outcome {
-                streams.extend(found);
-            }
-        }
-        Ok(Evaluated { result: streams, completeness, admitted })
+        let items = |outcome| if let Outcome::Streams(found) = outcome { found } else { Vec::new() };
+        let size = |labels: &Labels| labels.iter().flat_map(<[&str; 2]>::from).map(json_string_bytes).sum();
+        self.unite(self.list(scope, set, Listing::Streams).await?, items, size).await
     }
 
     /// Returns the values that the streams have for the label `name`, or without a name, the names of their labels.
@@ -46,14 +43,8 @@ impl QueryService {
         name: Option<String>,
     ) -> Result<Evaluated<BTreeSet<String>>, QueryError> {
         let list = name.map_or(Listing::Names, Listing::Values);
-        let ScanResults { outcomes, completeness, admitted, .. } = self.list(scope, set, list).await?;
-        let mut texts = BTreeSet::new();
-        for outcome in outcomes {
-            if let Outcome::Texts(found) = outcome {
-                texts.extend(found);
-            }
-        }
-        Ok(Evaluated { result: texts, completeness, admitted })
+        let items = |outcome| if let Outcome::Texts(found) = outcome { found } else { Vec::new() };
+        self.unite(self.list(scope, set, list).await?, items, |text| json_string_bytes(text)).await
     }
 
     /// Returns the amount of data in streams.
@@ -92,18 +83,24 @@ impl QueryService {
         self.scan_and_merge(scope, Work::Patterns(query.with_levels()), merge).await
     }
 
-    /// Returns the fields of the lines that a log query returns.
+    /// Returns the fields of the lines that a log query returns. Examines fewer lines if they are too large.
     pub async fn fields(
         &self,
         scope: &Scope,
         log: LogExpr,
         params: &QueryParams,
     ) -> Result<Evaluated<FieldTable>, QueryError> {
-        let parsers = parsers(&log.stages);
-        let table = move |result, _| FieldTable::of(&streams_of(result), &parsers);
-        let Evaluated { result, completeness, admitted } =
-            self.evaluate_with(scope, &Expr::Log(log), params, table).await?;
-        Ok(Evaluated { result: result.map_err(QueryError::Invalid)?, completeness, admitted })
+        let examine = |limit| {
+            let (parsers, expr) = (parsers(&log.stages), Expr::Log(log.clone()));
+            let table = move |result, _| FieldTable::of(&streams_of(result), &parsers);
+            async move {
+                let Evaluated { result, mut completeness, admitted } =
+                    self.evaluate_with(scope, &expr, &QueryParams { limit, ..*params }, table).await?;
+                note_sample(&mut completeness, limit, params.limit);
+                Ok(Evaluated { result: result.map_err(QueryError::Invalid)?, completeness, admitted })
+            }
+        };
+        fitting(params.limit, examine).await
     }
 
     /// Returns the chosen fields in which a selection differs from a baseline by at least `threshold`.
@@ -145,7 +142,25 @@ impl QueryService {
         for selector in &selectors {
             regexes.parse_selector(selector).map_err(QueryError::invalid)?;
         }
+        // The lists of peers count twice while they arrive, so all lists then take three quarters of the memory for queries.
+        let selectors =
+            allowing_cut(selectors, self.coordinator.admission.budget().bytes_max() / 2 * 3 / self.live_nodes());
         self.scan_counted(scope, Work::Streams { range, selectors, list }).await
+    }
+
+    /// Unites the lists of all nodes, and reserves the memory for the answer.
+    async fn unite<T: Ord + Send + 'static>(
+        &self,
+        ScanResults { outcomes, completeness, admitted, .. }: ScanResults,
+        items: fn(Outcome) -> Vec<T>,
+        json_bytes: fn(&T) -> usize,
+    ) -> Result<Evaluated<BTreeSet<T>>, QueryError> {
+        let unite = move || {
+            let result = BTreeSet::from_iter(outcomes.into_iter().flat_map(items));
+            admitted.iter().try_for_each(|admitted| admitted.reserve_answer(result.iter().map(json_bytes).sum()))?;
+            Ok(Evaluated { result, completeness, admitted })
+        };
+        self.run_blocking(unite).await?
     }
 }
 

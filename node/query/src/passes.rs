@@ -82,7 +82,7 @@ impl QueryService {
 
 impl Passes {
     /// Merges the results of all nodes, without the entries that several have received. `failure` converts the errors of
-    /// the evaluation. Blocks while further scans run.
+    /// the evaluation. Reserves the memory for the answer. Blocks while further scans run.
     pub(super) fn merge(
         &mut self,
         plan: &Plan,
@@ -98,7 +98,9 @@ impl Passes {
                 })
             })
         });
-        result.map_err(|error| failed_scan.unwrap_or_else(|| failure(&error)))
+        let result = result.map_err(|error| failed_scan.unwrap_or_else(|| failure(&error)))?;
+        self.admitted.iter().try_for_each(|admitted| admitted.reserve_answer(result.json_bytes()))?;
+        Ok(result)
     }
 
     fn scan(&mut self, pass: Pass) -> Result<Vec<Partial>, QueryError> {

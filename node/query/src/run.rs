@@ -14,7 +14,9 @@ use std::sync::OnceLock;
 
 use logmesh_analysis::compare::{Comparison, SampleRunner};
 use logmesh_analysis::miner::PatternRunner;
-use logmesh_logql::{EvalError, Expr, Fingerprint, Part, PartScan, Runner, StreamMatcher, parse, parse_selector};
+use logmesh_logql::{
+    Budget, EvalError, Expr, Fingerprint, Part, PartScan, Runner, StreamMatcher, parse, parse_selector,
+};
 use logmesh_protocol::condition::Condition;
 use logmesh_protocol::query::Selection;
 use logmesh_protocol::record::Labels;
@@ -28,6 +30,7 @@ use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 
 use super::explain::{Report, report_of};
+use super::listing::Listed;
 use super::mask::{Masks, visible};
 use super::repeated::ReadStreams;
 use super::tenants::{Scope, Tagger};
@@ -38,7 +41,7 @@ use super::wire::{Listing, Outcome, PatternsQuery, Scanned, Work, unreadable};
 /// `cancelled` is raised, or when it has scanned more than `readers` may.
 pub(super) fn run(
     store: &Store,
-    (Scope { tenants, selector, .. }, work): (&Scope, Work),
+    (Scope { tenants, selector, budget, .. }, work): (&Scope, Work),
     selection: BTreeMap<SegmentId, Selection>,
     (masks, cancelled): (&Masks, &Interrupt),
     readers: &Readers,
@@ -58,12 +61,16 @@ pub(super) fn run(
         masks,
         cancelled,
         readers,
+        budget,
         details: Mutex::default(),
         read_streams: matches!(&work, Work::Part(part) if part.is_metric()).then(ReadStreams::default),
     };
     let scanned = cancelled.within(|| run.work(work))?;
-    let report =
-        Report { scan: report_of(run.details.into_inner()), streams: run.read_streams.and_then(ReadStreams::finish) };
+    let report = Report {
+        scan: report_of(run.details.into_inner()),
+        streams: run.read_streams.and_then(ReadStreams::finish),
+        ..scanned.report.unwrap_or_default()
+    };
     Ok(Scanned { report: Some(report), ..scanned })
 }
 
@@ -93,6 +100,7 @@ struct Run<'a> {
     masks: &'a Masks,
     cancelled: &'a Interrupt,
     readers: &'a Readers,
+    budget: &'a Budget,
     /// The details of all scans of the store so far.
     details: Mutex<ScanDetails>,
     /// Only for metric queries.
@@ -274,7 +282,7 @@ impl Run<'_> {
     }
 
     fn runner(&self, scan: &PartScan<'_>) -> Result<Runner, String> {
-        Ok(scan.runner().map_err(|error| error.to_string())?.until(self.cancelled))
+        Ok(scan.runner().map_err(|error| error.to_string())?.until(self.cancelled).charging(self.budget))
     }
 
     /// Passes the requested rows to `sink`, tenant by tenant.
@@ -369,7 +377,7 @@ impl Run<'_> {
 
     fn volume(&self, query: &VolumeQuery) -> Result<Scanned, String> {
         let selector = query.selector.as_deref().map(parse_selector).transpose().map_err(|error| error.to_string())?;
-        let mut merge = VolumeMerge::new(query);
+        let (mut merge, mut lease) = (VolumeMerge::new(query), self.budget.lease());
         let wanted = RowRequest {
             range: query.range,
             matches: &|labels| selector.as_ref().is_none_or(|selector| selector.matches(labels)),
@@ -380,7 +388,10 @@ impl Run<'_> {
             lines: LineText::Lengths,
             counting: Some(&EachEntry { reads_metadata: false }),
         };
-        let read = self.rows(&wanted, &mut |rows, _| merge.add_rows(rows).map(|()| ControlFlow::Continue(())))?;
+        let read = self.rows(&wanted, &mut |rows, _| {
+            merge.add_rows(rows)?;
+            lease.charge(merge.size_bytes()).map(ControlFlow::Continue).map_err(|error| error.to_string())
+        })?;
         Ok(read.with(Outcome::Volume(merge.finish())))
     }
 
@@ -437,47 +448,49 @@ impl Run<'_> {
     }
 
     fn streams(&self, range: TimeRange, selectors: &[String], list: &Listing) -> Result<Scanned, String> {
+        let (mut found, mut lease) = (Listed::new(list, selectors), self.budget.lease());
         let mut regexes = logmesh_logql::RegexAllowance::default();
         let parsed: Result<Vec<StreamMatcher>, _> = selectors.iter().map(|text| regexes.parse_selector(text)).collect();
         let selectors = parsed.map_err(|error| error.to_string())?;
         let required = if let [selector] = &selectors[..] { selector.required() } else { Vec::new() };
-        let mut found = Listed::default();
         let mut read = ReadStats::default();
         for tenant in self.tenants {
             let tagger = Tagger::new(tenant, self.tenants);
             let mask = self.masks.mask(tenant, range).map(|mask| mask.until(self.cancelled));
-            let (required, mut maybe_deleted) = (&tagger.stored(&required), BTreeSet::new());
-            let mut sink = |labels: &Labels| {
-                tagger.with(labels, |tagged| {
-                    let is_wanted = selectors.is_empty() || selectors.iter().any(|selector| selector.matches(tagged));
-                    if is_wanted && self.may_read(labels) {
-                        match &mask {
-                            Some(mask) if mask.may_hide_within(labels, range) => {
-                                _ = maybe_deleted.insert(labels.clone())
-                            }
-                            Some(_) | None => found.add(tagged, list),
-                        }
-                    }
-                });
-            };
-            for ids in self.ids.chunks(SEGMENTS_AT_ONCE) {
+            let required = &tagger.stored(&required);
+            let (mut rest, mut count) = (self.ids, FIRST_SEGMENTS);
+            while let Some(ids) = rest.split_off(..count.min(rest.len())).filter(|ids| !ids.is_empty()) {
                 if self.cancelled.is_raised() {
                     return Err(interrupted());
                 }
+                let (mut maybe_deleted, mut charged, mut met) = (BTreeSet::new(), Ok(()), 1);
+                let mut add = |labels: &Labels, tagged: &Labels| {
+                    met += 1;
+                    let is_wanted = selectors.is_empty() || selectors.iter().any(|selector| selector.matches(tagged));
+                    if charged.is_err() || !is_wanted || !self.may_read(labels) || found.has(tagged) {
+                        return;
+                    }
+                    match &mask {
+                        Some(mask) if mask.may_hide_within(labels, range) => _ = maybe_deleted.insert(labels.clone()),
+                        Some(_) | None => found.add(tagged),
+                    }
+                    charged = lease.charge(found.size_bytes());
+                };
+                let mut sink = |labels: &Labels| tagger.with(labels, |tagged| add(labels, tagged));
                 read.add_missing(self.store.streams(StreamRequest { tenant, range, required }, ids, &mut sink));
-            }
-            // All records of these streams may be deleted, so search each stream for one that is not.
-            if let Some(mask) = mask.filter(|_| !maybe_deleted.is_empty()) {
-                let wanted = (&maybe_deleted, self.cancelled);
-                let visible = visible(self.store, (tenant, range), self.ids, &mask, wanted);
-                let (streams, outcome) = visible.map_err(unreadable)?;
-                read.add_missing(outcome);
-                for labels in streams {
-                    tagger.with(&labels, |tagged| found.add(tagged, list));
+                charged.map_err(|error| error.to_string())?;
+                count = (count * STREAMS_AT_ONCE / met).clamp(1, SEGMENTS_AT_ONCE.min(4 * count));
+                // All records of these streams may be deleted, so search each stream for one that is not.
+                if let Some(mask) = mask.as_ref().filter(|_| !maybe_deleted.is_empty()) {
+                    let visible = visible(self.store, (tenant, range), ids, mask, (&maybe_deleted, self.cancelled));
+                    let (streams, outcome) = visible.map_err(unreadable)?;
+                    read.add_missing(outcome);
+                    streams.iter().for_each(|labels| tagger.with(labels, |tagged| found.add(tagged)));
                 }
             }
         }
-        Ok(read.with(found.finish(list)?))
+        let (outcome, is_cut) = found.finish()?;
+        Ok(Scanned { report: Some(Report { is_cut, ..Report::default() }), ..read.with(outcome) })
     }
 }
 
@@ -485,51 +498,16 @@ fn interrupted() -> String {
     EvalError::Interrupted.to_string()
 }
 
-/// The distinct streams, label names or label values of a listing. Keeps at most one more than [`STREAMS_MAX`], which
-/// shows that there are too many.
-#[derive(Default)]
-struct Listed {
-    streams: BTreeSet<Labels>,
-    texts: BTreeSet<String>,
-}
-
-impl Listed {
-    fn add(&mut self, labels: &Labels, list: &Listing) {
-        match list {
-            Listing::Streams => {
-                if self.streams.len() <= STREAMS_MAX && !self.streams.contains(labels) {
-                    self.streams.insert(labels.clone());
-                }
-            }
-            Listing::Names => labels.iter().for_each(|(name, _)| self.add_text(name)),
-            Listing::Values(name) => labels.value(name).into_iter().for_each(|value| self.add_text(value)),
-        }
-    }
-
-    fn add_text(&mut self, text: &str) {
-        if self.texts.len() <= STREAMS_MAX && !self.texts.contains(text) {
-            self.texts.insert(text.to_owned());
-        }
-    }
-
-    fn finish(self, list: &Listing) -> Result<Outcome, String> {
-        if self.streams.len() > STREAMS_MAX || self.texts.len() > STREAMS_MAX {
-            let what = if *list == Listing::Streams { "streams match" } else { "names or values match" };
-            return Err(format!("more than {STREAMS_MAX} {what}; narrow the selector or the time range"));
-        }
-        Ok(match list {
-            Listing::Streams => Outcome::Streams(self.streams.into_iter().collect()),
-            Listing::Names | Listing::Values(_) => Outcome::Texts(self.texts.into_iter().collect()),
-        })
-    }
-}
-
 /// Maximum threads that evaluate a metric query at the same time. Each can use the memory limits of a query. Further
 /// threads only read.
 const RUNNERS_MAX: usize = 8;
-/// Number of segments to list between two checks for cancellation.
+/// The store keeps all streams of the segments that it lists together. This many take the memory of a long scan.
+const STREAMS_AT_ONCE: usize = 128 << 10;
+/// Number of segments to list before the number of their streams is known.
+const FIRST_SEGMENTS: usize = 8;
+/// Maximum segments to list between two checks for cancellation.
 const SEGMENTS_AT_ONCE: usize = 64;
-/// Maximum streams, names or values that a node lists. A query that finds more fails.
+/// Number of streams whose times a node can return for a comparison of entries, in a mesh of any size.
 const STREAMS_MAX: usize = 100_000;
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use logmesh_analysis::capture::Capture;
 use logmesh_api::fields::SavedField;
-use logmesh_logql::parse_selector;
+use logmesh_logql::parse_stored_selector;
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::policies::slots::Rank;
@@ -52,7 +52,7 @@ impl<'a> SavedFields<'a> {
         let own = self.rows.iter().map(|(_, field)| field).filter(|field| tenants.contains(&field.tenant));
         let mut newest = Vec::from_iter(own.filter(|field| seen.insert(&field.id)));
         newest.sort_by_key(|field| (&field.name, &field.selector));
-        let matchers = |text: &str| Some(parse_selector(text).ok()?.selector().clone());
+        let matchers = |text: &str| parse_stored_selector(text).ok();
         let granted = newest.first().and_then(|_| matchers(selector.unwrap_or("{}")));
         let read = |field: &SavedField| {
             let selector = matchers(&field.selector)?;

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use logmesh_logql::Budget;
 use logmesh_protocol::query::Sources;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::Rows;
@@ -29,6 +30,8 @@ pub struct Scope {
     pub awaits_forwarders: bool,
     pub(super) reading: Reading,
     pub(super) pacing: Pacing,
+    /// On a scanning node: where the scan takes the memory for its result.
+    pub(super) budget: Budget,
     /// Clones share it, so that the scans of a query do not all wait for a bucket that has failed.
     pub(super) archive_failure: LastFailure,
 }
@@ -66,6 +69,7 @@ impl Scope {
             awaits_forwarders: false,
             reading: Reading::default(),
             pacing: Pacing::default(),
+            budget: Budget::default(),
             archive_failure: LastFailure::default(),
         }
     }

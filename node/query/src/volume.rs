@@ -103,6 +103,11 @@ impl VolumeMerge {
         Ok(())
     }
 
+    /// Returns the approximate memory of the sums.
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.groups_bytes + self.cells * size_of::<(u32, VolumeCell)>()
+    }
+
     /// Adds the series of a node.
     pub(crate) fn add_series(&mut self, series: Vec<VolumeSeries>) -> Result<(), String> {
         series.into_iter().try_for_each(|one| self.add_cells(one.group, &one.cells))

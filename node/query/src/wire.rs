@@ -334,12 +334,12 @@ impl Outcome {
     }
 }
 
-fn text_bytes(text: &str) -> usize {
-    text.len() + 8
+pub(super) fn text_bytes(text: &str) -> usize {
+    text.len() + 2 * size_of::<String>()
 }
 
-fn labels_bytes(labels: &Labels) -> usize {
-    labels.iter().map(|(name, value)| name.len() + value.len() + 16).sum()
+pub(super) fn labels_bytes(labels: &Labels) -> usize {
+    labels.iter().map(|(name, value)| name.len() + value.len() + 8).sum::<usize>() + 2 * size_of::<Labels>()
 }
 
 /// Encodes a request in `version`, which must be in [`Versions::PRESENT`].
@@ -368,7 +368,7 @@ pub async fn receive_ask(bytes: Bytes) -> Result<(u8, Ask), DecodeError> {
 }
 
 /// Decodes a request of any version in [`Versions::PRESENT`]. Also returns the version, which the answer must use.
-fn decode_ask(bytes: &[u8]) -> Result<(u8, Ask), DecodeError> {
+pub(super) fn decode_ask(bytes: &[u8]) -> Result<(u8, Ask), DecodeError> {
     let version = Versions::PRESENT.version_of(bytes);
     Ok((version, codec::decode_large(version, bytes)?))
 }

@@ -9,7 +9,9 @@ use logmesh_analysis::capture::Capture;
 use logmesh_analysis::needs::needs_label;
 use logmesh_analysis::words::{Term, Test, Value, Words, with_parsers};
 use logmesh_api::words::Translation;
-use logmesh_logql::{LineFilter, LineOp, LinePattern, LogExpr, MatchOp, Matcher, QueryParams, Stage, Stream, label_of};
+use logmesh_logql::{
+    LineFilter, LineOp, LinePattern, LogExpr, MatchOp, Matcher, QueryParams, RegexAllowance, Stage, Stream, label_of,
+};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::record::DETECTED_LEVEL;
 use logmesh_protocol::time::TimeRange;
@@ -106,8 +108,13 @@ impl<'a> WordSearch<'a> {
         let is_in_text = |name: &str| is_stored(name) && !self.is_saved(name);
         let words = words.with_texts_of(|name| is_stored(name) && self.is_saved(name));
         let mut query = with_parsers(words.query(&self.within, is_in_text).map_err(QueryError::invalid)?, fields);
+        let mut allowance = RegexAllowance::new(SELECTORS_COST_MAX);
         for capture in &self.saved {
-            capture.add_to(&mut query, self.within.stages.len(), fields.contains(&capture.name));
+            let (stages, name) = (query.stages.len(), &capture.name);
+            capture.add_to(&mut query, self.within.stages.len(), fields.contains(name));
+            if query.stages.len() > stages && !capture.fits(&mut allowance) {
+                return Err(QueryError::invalid(format!("the saved field {name} {HEAVY_SELECTOR}")));
+            }
         }
         if self.removes_colours {
             remove_colours(&mut query);
@@ -270,7 +277,7 @@ impl<'a> WordSearch<'a> {
 
     async fn lines(&mut self, query: LogExpr, limit: u32) -> Result<Vec<Stream>, QueryError> {
         let params = QueryParams { limit, ..QueryParams::range(self.range.start, self.range.end, Duration::ZERO) };
-        let (streams, completeness) = self.service.read_streams(self.scope, query, &params).await?;
+        let (streams, completeness) = self.service.read_sample(self.scope, query, &params).await?;
         combine(&mut self.completeness, completeness);
         Ok(streams)
     }
@@ -308,6 +315,10 @@ const OLDER_NODES: &str = "some nodes run an older release that cannot search fo
                            the answer is marked as incomplete";
 const PLAIN_NODES: &str = "some nodes run an older release that misses escaped words and some fields; if they search \
                            lines, the answer is marked as incomplete";
+const HEAVY_SELECTOR: &str =
+    "has too large regular expressions in its selector; remove it, and save it with a simpler one";
+/// Maximum cost of the selectors of the saved fields in one search. Beyond it, templates would compile them for each line.
+const SELECTORS_COST_MAX: usize = 8 << 20;
 /// The first message version whose nodes read `|*` and `fields`.
 const WORDS_VERSION: u8 = 6;
 /// Maximum terms whose readings are tried, because each try is a query. Further terms have their likely readings.

@@ -10,7 +10,7 @@ use logmesh_logql::{LogExpr, MatchOp, Matcher, QueryParams, Selector, Stream, St
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::retention::used_classes;
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_query::{Grouping, QueryError, Scope, VolumeCell, VolumeQuery};
+use logmesh_query::{Grouping, QueryError, Scope, VolumeCell, VolumeQuery, fitting};
 use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::config::show_duration;
 use logmesh_runtime::facts;
@@ -218,21 +218,26 @@ impl Run<'_> {
             (Scope::new(vec![impact.tenant.clone()], None), streams.iter().map(StreamVolume::records));
         let (selected, mut read): (u64, u64) = (selected.sum(), 0);
         let lines_max = if self.survey.depth == Depth::Recent { RECENT_LINES_MAX } else { LINES_MAX };
+        let (scope, log, mut page_lines) = (&scope, &log, PAGE_LINES);
         loop {
-            let params = QueryParams { limit: PAGE_LINES, ..QueryParams::range(range.start, range.end, STEP) };
-            let (page, _) = self.app.queries.read_streams(&scope, log.clone(), &params).await?;
+            let read_page = |limit| async move {
+                let params = QueryParams { limit, ..QueryParams::range(range.start, range.end, STEP) };
+                Ok((self.app.queries.read_streams(scope, log.clone(), &params).await?.0, limit))
+            };
+            let (page, limit) = fitting(page_lines, read_page).await?;
+            page_lines = limit;
             let times = || page.iter().flat_map(|stream| &stream.entries).map(|entry| entry.timestamp);
             let (lines, oldest, test) = (times().count() as u64, times().min(), test.clone());
             let found = self.app.queries.run_blocking(move || page.iter().flat_map(&*test).collect::<Vec<_>>()).await?;
             impact.affected += found.len() as u64;
             impact.examples.extend(found.iter().take(EXAMPLES_MAX - impact.examples.len()).map(|line| shortened(line)));
             (read, range.end) = (read + lines, oldest.unwrap_or(range.start));
-            if lines < u64::from(PAGE_LINES) || read >= lines_max || self.began.elapsed() >= SAMPLING_MAX {
+            if lines < u64::from(page_lines) || read >= lines_max || self.began.elapsed() >= SAMPLING_MAX {
                 break;
             }
         }
         // Volumes also count repeated records, which a query returns once.
-        let is_whole = read >= selected || (read < u64::from(PAGE_LINES) && covered == selected);
+        let is_whole = read >= selected || (read < u64::from(page_lines) && covered == selected);
         impact.sampled = (!is_whole).then_some(read);
         impact.affected = (impact.affected as f64 * selected as f64 / read.max(1) as f64).round() as u64;
         Ok(impact)

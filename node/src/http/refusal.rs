@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use logmesh_logql::abridged;
 use logmesh_query::QueryError;
 use logmesh_runtime::policies::PolicyError;
 
@@ -24,7 +25,8 @@ pub(crate) struct Refused {
 impl Refused {
     /// Returns an error without a time to retry.
     pub(crate) fn new(status: StatusCode, sentence: impl Into<String>) -> Self {
-        Self { status, sentence: sentence.into(), retry_after: None, is_incomplete: false }
+        let sentence = abridged(&sentence.into(), SENTENCE_BYTES_MAX).into_owned();
+        Self { status, sentence, retry_after: None, is_incomplete: false }
     }
 
     /// Returns a 400.
@@ -67,7 +69,7 @@ impl From<QueryError> for Refused {
             QueryError::NodeFailed(_) | QueryError::Panicked => (StatusCode::INTERNAL_SERVER_ERROR, None),
         };
         let is_incomplete = matches!(error, QueryError::Incomplete(_));
-        Self { status, sentence: error.to_string(), retry_after, is_incomplete }
+        Self { retry_after, is_incomplete, ..Self::new(status, error.to_string()) }
     }
 }
 
@@ -93,6 +95,8 @@ impl IntoResponse for Refused {
     }
 }
 
+/// The size beyond which a sentence loses its middle. Some list several mistakes.
+const SENTENCE_BYTES_MAX: usize = 32 << 10;
 /// Suggested delay before a client repeats a query that was refused because of a limit or missing records. A guess.
 const QUERY_RETRY: Duration = Duration::from_secs(5);
 /// Suggested delay while the node looks for the other nodes.

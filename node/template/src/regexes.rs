@@ -17,7 +17,7 @@ use regex_automata::nfa::thompson::NFA;
 use thiserror::Error;
 
 pub use automaton::LineAutomaton;
-pub use expand::expand;
+pub use expand::{expand, expanded_len};
 pub use grouped::{GroupRegex, grouped};
 use interruptible::{Interruptible, Places};
 pub use kept::line_regex;

@@ -1,8 +1,8 @@
 // Lines of a query: reads them in pages, in both directions, and keeps them sorted by time.
 
 import { batch, signal } from "@preact/signals";
-import { ask, bounds, readParts, sendForParts } from "./node";
-import type { Completeness, Interim, Part, QueryData, Reply, Sent, Stream } from "./node";
+import { ask, askInForm, bounds, readParts, sendForParts } from "./node";
+import type { Completeness, Interim, Params, Part, QueryData, Reply, Sent, Stream } from "./node";
 import { HIDDEN, withHidden } from "./saved";
 import { hasStatus } from "./send";
 import { addNanos, millis, nanos, type Range } from "./time";
@@ -92,7 +92,23 @@ const KEPT_MAX = { lines: 10_000, characters: 16e6 };
 /** Most lines that are kept while following. The memory of a browser grows to a multiple of what a page keeps. */
 const FOLLOWED_MAX = 1500;
 
-const isTooLarge = (error: unknown): boolean => hasStatus(error, 400) && error.message.includes("use a lower limit");
+const isTooLarge = (error: unknown): boolean =>
+  hasStatus(error, 400) && /use a lower limit|need more memory/.test(error.message);
+
+/** Asks for the newest lines, and for fewer if they are too large for one answer. Also returns the limit that applies. */
+export async function askNewest(
+  params: Params,
+  limit: number,
+  signal: AbortSignal,
+): Promise<Reply<{ result: Stream[] }> & { limit: number }> {
+  try {
+    const all = { ...params, limit, direction: "backward" };
+    return { ...(await askInForm<{ result: Stream[] }>("query_range", all, signal)), limit };
+  } catch (error) {
+    if (!isTooLarge(error) || limit <= 1) throw error;
+    return askNewest(params, Math.ceil(limit / 10), signal);
+  }
+}
 
 /** Returns how many lines at the start (-1) or the end (1) of `rows` can be kept. These are at least two pages. */
 function fitting(rows: readonly Line[], end: -1 | 1, max: number, page: number): number {

@@ -57,7 +57,7 @@ export interface Reply<T> extends Completeness {
   data: T;
 }
 
-type Params = Record<string, string | number | undefined>;
+export type Params = Record<string, string | number | undefined>;
 
 export function addressOf(path: string, params: Params = {}): URL {
   const url = new URL(path, HOME);

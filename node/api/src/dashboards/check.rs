@@ -1,10 +1,10 @@
 //! Refuses a dashboard that the page could not draw, and fills in what its author may leave out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use logmesh_experiment::quality::{Metric, PARAMETERS, Question};
-use logmesh_logql::{Expr, RegexAllowance, parse_duration};
+use logmesh_logql::{Expr, QUERY_BYTES_MAX, RegexAllowance, parse_duration};
 use serde_json::Value;
 
 use super::variables::{BUILT_IN, Piece, is_name, is_word, pieces, replace};
@@ -21,6 +21,7 @@ impl Dashboard {
         check_length("refresh", &self.refresh)?;
         check_count("panels", self.panels.len(), PANELS_MAX)?;
         check_count("variables", self.variables.len(), VARIABLES_MAX)?;
+        self.check_size()?;
         let allowance = &mut RegexAllowance::new(REGEXES_COST_MAX);
         for (at, variable) in self.variables.iter().enumerate() {
             let checked = variable.check(&self.variables[..at], allowance);
@@ -32,8 +33,12 @@ impl Dashboard {
             checked.map_err(|why| format!("panel {number}{title:.TITLE_CHARACTERS_MAX$}: {why}"))?;
         }
         layout::fill(&mut self.panels);
+        self.check_size().map(|()| self)
+    }
+
+    fn check_size(&self) -> Result<(), String> {
         match self.size_bytes() {
-            0..=DASHBOARD_BYTES_MAX => Ok(self),
+            0..=DASHBOARD_BYTES_MAX => Ok(()),
             bytes => {
                 Err(format!("the dashboard takes {bytes} bytes, and can have at most {DASHBOARD_BYTES_MAX}; split it"))
             }
@@ -51,7 +56,8 @@ impl Variable {
     pub fn check(&self, earlier: &[Self], allowance: &mut RegexAllowance) -> Result<(), String> {
         refuse_unknown(&self.unknown)?;
         let (has_label, has_values) = (!self.label.is_empty(), !self.values.is_empty());
-        let is_unlisted = |value| has_values && !self.values.contains(value);
+        let values = BTreeSet::from_iter(&self.values);
+        let is_unlisted = |value| has_values && !values.contains(value);
         first_of([
             (!is_name(&self.name), "a name has letters, digits and _, and does not begin with a digit"),
             (self.name.starts_with("__"), "names that begin with __ are reserved"),
@@ -63,7 +69,8 @@ impl Variable {
             (self.default.len() > 1 && !self.multiple, "several default values need multiple: true"),
         ])?;
         if !self.query.is_empty() {
-            allowance.parse_selector(&example(&self.query, earlier)?).map_err(|error| format!("query: {error}"))?;
+            let example = example(&self.query, earlier, allowance)?;
+            allowance.parse_selector(&example).map_err(|error| format!("query: {error}"))?;
         }
         let all = allowance.parse_selector(&format!("{{a=~{}}}", Value::from(&*self.all)));
         all.map(drop).map_err(|error| format!("all: {}", error.message))
@@ -77,7 +84,8 @@ impl Panel {
         check_count("characters in the title", self.title.chars().count(), TITLE_CHARACTERS_MAX)?;
         check_count("further queries", self.more.len(), MORE_MAX)?;
         let mut is_metric_query = |query: &str| {
-            let parsed = allowance.parse(&example(query, variables)?);
+            let example = example(query, variables, allowance)?;
+            let parsed = allowance.parse(&example);
             parsed.map(|expr| matches!(expr, Expr::Metric(_))).map_err(|error| error.to_string())
         };
         let is_metric = !self.query.is_empty() && is_metric_query(&self.query)?;
@@ -168,21 +176,22 @@ impl Panel {
     }
 }
 
-/// Returns a query with an example in place of each variable.
-fn example(query: &str, variables: &[Variable]) -> Result<String, String> {
+/// Returns a query with an example in place of each variable. Their values count towards `allowance`.
+fn example(query: &str, variables: &[Variable], allowance: &mut RegexAllowance) -> Result<String, String> {
     let find = |name: &str| variables.iter().find(|variable| variable.name == name);
-    let mut mistake = None;
+    let (mut mistake, mut known, mut bytes) = (None, BTreeMap::new(), 0);
     let mut outside = |name: &str| {
-        let built_in = BUILT_IN.iter().find(|(known, _)| *known == name).map(|(_, example)| *example);
-        let listed = find(name).map(|variable| &variable.values).filter(|all| all.iter().all(|value| is_word(value)));
-        let value = built_in.or_else(|| listed?.first().map(|value| if value == "auto" { "1m" } else { value }));
-        if value.is_none() {
-            mistake.get_or_insert(match find(name) {
-                Some(_) => format!("${name} must be in quotes, because it is not a list of single words"),
-                None => format!("there is no variable ${name}"),
-            });
+        if mistake.is_some() {
+            return None;
         }
-        value.map(str::to_owned)
+        let value = known.entry(name.to_owned()).or_insert_with(|| bare_example(name, find(name))).clone();
+        let value = value.map_err(|why| mistake = Some(why)).ok()?;
+        bytes += value.len();
+        allowance.spent += VALUE_BYTE_COST * value.len();
+        if bytes > QUERY_BYTES_MAX || allowance.is_used_up() {
+            mistake = Some(format!("${name} makes the queries too long; shorten its values, or use it less often"));
+        }
+        Some(value.to_owned())
     };
     let example = String::from_iter(pieces(query).into_iter().map(|piece| match piece {
         Piece::Code(code) => replace(code, &mut outside),
@@ -190,6 +199,18 @@ fn example(query: &str, variables: &[Variable]) -> Result<String, String> {
         Piece::Other(text) => text.to_owned(),
     }));
     mistake.map_or(Ok(example), Err)
+}
+
+/// Returns an example for a variable outside quotes.
+fn bare_example<'a>(name: &str, variable: Option<&'a Variable>) -> Result<&'a str, String> {
+    if let Some((_, example)) = BUILT_IN.iter().find(|(known, _)| *known == name) {
+        return Ok(example);
+    }
+    let values = &variable.ok_or_else(|| format!("there is no variable ${name}"))?.values;
+    match values.first().filter(|_| values.iter().all(|value| is_word(value))) {
+        Some(value) => Ok(if value == "auto" { "1m" } else { value }),
+        None => Err(format!("${name} must be in quotes, because it is not a list of single words")),
+    }
 }
 
 fn first_of<const N: usize>(mistakes: [(bool, &str); N]) -> Result<(), String> {
@@ -223,6 +244,8 @@ pub const MORE_MAX: usize = 15;
 pub const TITLE_CHARACTERS_MAX: usize = 200;
 /// Maximum cost of all regular expressions of a dashboard: that of four requests.
 const REGEXES_COST_MAX: usize = 64 << 20;
+/// What each byte of a variable's value in a query adds to this cost, so that all queries grow by at most 4 MiB.
+const VALUE_BYTE_COST: usize = 16;
 /// The page's maximum of fields that form groups.
 pub const BY_MAX: usize = 4;
 /// The page's maximum of groups.

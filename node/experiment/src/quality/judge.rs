@@ -52,7 +52,7 @@ pub(super) fn judge(
         let which = if other.is_none() { "no prediction has" } else { "all predictions have" };
         return undecided(Vec::new(), &format!("{which} the version {name:?}"));
     }
-    let mut checks = Vec::new();
+    let (mut checks, mut names_bytes) = (Vec::new(), 0);
     for version in versions.iter().filter(|version| !is_other(version)) {
         let groups = version.groups.iter().filter(|_| question.each_group);
         for group in [None].into_iter().chain(groups.map(Some)) {
@@ -61,6 +61,11 @@ pub(super) fn judge(
             let applying =
                 question.requirements.iter().filter(|(metric, _)| group.is_none() || metric.gap_of().is_none());
             let place = (version, group.map(|group| group.name.as_str()));
+            let names = [Some(version.all.name.as_str()), place.1, question.against.as_deref()];
+            names_bytes += question.requirements.len() * names.into_iter().flatten().map(str::len).sum::<usize>();
+            if names_bytes > NAMES_BYTES_MAX {
+                return undecided(Vec::new(), "the names of the versions and groups are too long for this many checks");
+            }
             checks.extend(applying.map(|requirement| check(question, *requirement, place, rows)));
         }
     }
@@ -155,5 +160,7 @@ fn lack_of_labels(question: &Question, row: &Row, least: u64) -> Option<String> 
 
 /// Minimum labels on which a metric must rest for any verdict. A guess.
 const LABELS_MIN: u64 = 30;
+/// Maximum size of the names in all checks.
+const NAMES_BYTES_MAX: usize = 4 << 20;
 const INDEPENDENT: &str = " This assumes independent predictions; if users return, name their field as the unit.";
 const INCOMPLETE: &str = "the answer is incomplete";

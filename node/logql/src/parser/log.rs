@@ -59,11 +59,8 @@ impl Parser<'_> {
     pub(super) fn matcher(&mut self, name: String, op: MatchOp) -> Result<Matcher, ParseError> {
         let at = self.position();
         let value = self.expect_text()?;
-        match op {
-            MatchOp::Equal | MatchOp::NotEqual => {}
-            MatchOp::Match | MatchOp::NotMatch => {
-                self.check_regex(at, anchored(&value).map(|regex| regex.cost))?;
-            }
+        if self.compiles_matchers && matches!(op, MatchOp::Match | MatchOp::NotMatch) {
+            self.check_regex(at, anchored(&value).map(|regex| regex.cost))?;
         }
         Ok(Matcher { name, op, value })
     }

@@ -11,7 +11,7 @@ mod matching;
 mod reduce;
 
 use logmesh_template::Interrupt;
-use logmesh_template::regexes::{TextRegex, expand};
+use logmesh_template::regexes::{TextRegex, expand, expanded_len};
 
 use super::leaves::Leaves;
 use super::series::{Order, Point, Rank, Series, Sink, Stop};
@@ -19,6 +19,7 @@ use crate::ast::{Grouping, LabelReplace, VectorOp};
 use crate::budget::Lease;
 use crate::error::EvalError;
 use crate::groups::{HASHES, Share, is_in_all, key};
+use crate::inflation::Inflation;
 use crate::plan::Root;
 use crate::series_labels::SeriesLabels;
 use aggregate::Fold;
@@ -143,9 +144,9 @@ impl Evaluation<'_> {
     ) -> Result<(), Stop> {
         let (of_input, of_output) = divide(shares, &Grouping::Without(vec![replace.target.clone()]));
         let build = |this: &mut Self, shares: &[Share], gauge: &mut Gauge| {
-            let (mut replaced, mut scratch) = (Collected::default(), Vec::new());
+            let (mut replaced, mut scratch, mut inflation) = (Collected::default(), Vec::new(), Inflation::default());
             this.stream(of, &of_input, &mut |series| {
-                let labels = replaced_labels(key::labels(series.key), replace, regex);
+                let labels = replaced_labels(series.key, replace, regex, &mut inflation)?;
                 let key = key::of(&labels);
                 if is_in_all(shares, &key, &mut scratch) && !replaced.add(Series { key: &key, ..series }) {
                     let message = format!("label_replace results in several series with the labels {labels}");
@@ -238,17 +239,21 @@ fn depth(root: &Root) -> usize {
     }
 }
 
-fn replaced_labels(labels: SeriesLabels, replace: &LabelReplace, regex: &TextRegex) -> SeriesLabels {
-    let mut value = String::new();
-    let source = labels.value(&replace.source).unwrap_or_default();
-    if regex.groups(source).map(|found| expand(&found, &replace.replacement, &mut value)).is_none() {
-        return labels;
-    }
+fn replaced_labels(
+    key: &[u8],
+    replace: &LabelReplace,
+    regex: &TextRegex,
+    inflation: &mut Inflation,
+) -> Result<SeriesLabels, EvalError> {
+    let (labels, mut value) = (key::labels(key), String::new());
+    let Some(found) = regex.groups(labels.value(&replace.source).unwrap_or_default()) else { return Ok(labels) };
+    inflation.add(key.len() + expanded_len(&found, &replace.replacement), || key.len())?;
+    expand(&found, &replace.replacement, &mut value);
     let others = labels.iter().filter(|(name, _)| *name != replace.target);
     let others = others.map(|(name, value)| (name.to_owned(), value.to_owned()));
     // As in PromQL, an empty replacement removes the label.
     let replaced = (!value.is_empty()).then(|| (replace.target.clone(), value));
-    SeriesLabels::new(others.chain(replaced))
+    Ok(SeriesLabels::new(others.chain(replaced)))
 }
 
 /// Number of parts into which an operator divides a partition that is too large.

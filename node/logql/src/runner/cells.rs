@@ -7,7 +7,6 @@ use logmesh_base::time::TimeRange;
 use super::layer::{Frozen, Layer, Share};
 use super::limits::Limits;
 use super::metric::LeafRunner;
-use super::series::SeriesTable;
 use super::tables;
 use crate::ast::RangeOp;
 use crate::error::EvalError;
@@ -79,7 +78,7 @@ impl LeafRunner {
             true => (Kept::Sample(RangeOp::RateCounter), 1),
             false => (self.series().kept(), cuts.is_scanned.len()),
         };
-        let table = SeriesTable::new(self.series().key().clone(), kept, Grid::of_len(cells));
+        let table = self.series().beside(kept, Grid::of_len(cells));
         self.by_step = Some(std::mem::replace(self.series(), table));
         (self.steps.cuts, self.steps.is_by_cell) = (Some(cuts.clone()), true);
     }

@@ -14,7 +14,8 @@ use super::metric::rows_of;
 use super::outcomes::Outcomes;
 use super::{line_of, rows_within};
 use crate::ast::{Expr, LogExpr, Stage};
-use crate::error::PlanError;
+use crate::error::{EvalError, PlanError};
+use crate::inflation::{Inflation, source_bytes};
 use crate::parser::parse;
 use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, push_sanitized};
 use crate::plan::{Leaf, Origins, Part, QueryParams, plan};
@@ -47,6 +48,8 @@ pub struct FieldReader<const KEYS: usize = 3> {
     found: Vec<Found<KEYS>>,
     text: Vec<u8>,
     needs_text: bool,
+    inflation: Inflation,
+    failure: Option<EvalError>,
 }
 
 /// An entry that has passed the filters.
@@ -140,12 +143,19 @@ impl<const KEYS: usize> FieldReader<KEYS> {
             found,
             text,
             needs_text: false,
+            inflation: Inflation::default(),
+            failure: None,
         })
     }
 
     /// Returns whether an excerpt was not enough. The caller must then start again with whole lines.
     pub fn needs_text(&self) -> bool {
         self.needs_text
+    }
+
+    /// Returns why the reader has stopped. It has then left out entries.
+    pub fn failure(&self) -> Option<&EvalError> {
+        self.failure.as_ref()
     }
 
     /// Calls `take` for each entry that passes the filters. Leaves out entries once the query is interrupted.
@@ -170,6 +180,9 @@ impl<const KEYS: usize> FieldReader<KEYS> {
                     }
                     None => outcomes.insert(row, self.evaluate(place, &stream.labels, outcomes.text(row))),
                 };
+                if self.failure.is_some() {
+                    return;
+                }
                 if let Some(found) = found {
                     take(self.entry(&self.found[found as usize], rows, at, row));
                 }
@@ -207,6 +220,8 @@ impl<const KEYS: usize> FieldReader<KEYS> {
             text.extend_from_slice(value.as_bytes());
             (text.len() - value.len()..text.len(), column)
         });
+        let bytes = keys.iter().map(|(range, _)| range.len()).sum();
+        self.failure = self.inflation.add(bytes, || source_bytes(line, stream, rows.metadata_of(row))).err();
         let sample = self.sample.as_ref().and_then(value);
         let sample = sample.map_or((FieldSample::Missing, None), |(value, column)| (FieldSample::of(value), column));
         self.found.push(Found { keys, sample, has_error: labels.fields.error().is_some() });

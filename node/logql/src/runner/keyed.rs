@@ -125,6 +125,12 @@ impl<T> Keyed<T> {
         Ok(Target::Gaps(self.excerpts.len() as u32 - 1))
     }
 
+    /// Returns the size of the key in the last [`Target::Gaps`], without the values of its gaps.
+    pub(super) fn last_template_bytes(&self) -> usize {
+        let size = |it: &Template| it.end.len() + it.gaps.iter().map(|(before, _)| before.len()).sum::<usize>();
+        self.templates.last().map_or(0, size)
+    }
+
     /// Lets rows with [`Target::Gaps`] wait for the end of the block.
     #[inline(always)]
     pub(super) fn defer(&mut self, rows: Range<usize>, excerpt: u32, steps: (usize, usize)) {

@@ -14,7 +14,7 @@ use crate::plan::{CELLS_MAX, INNER_SERIES_MAX, PANES_MAX, VALUES_MAX};
 #[derive(Debug)]
 pub(super) enum Limits {
     /// The fixed numbers of series, cells, panes and values that all releases apply.
-    Fixed,
+    Fixed(Lease),
     /// The memory of a pass.
     Memory(Account),
 }
@@ -85,7 +85,7 @@ impl Limits {
     /// Applies the limits to tables that have grown. The indexes of their series can change.
     pub(super) fn apply(&mut self, tables: &mut [&mut SeriesTable]) -> Result<(), EvalError> {
         match self {
-            Self::Fixed => check_fixed(tables),
+            Self::Fixed(lease) => check_fixed(tables).and_then(|()| lease.charge(size_bytes(tables))),
             Self::Memory(account) => account.fit(tables),
         }
     }
@@ -93,7 +93,7 @@ impl Limits {
     /// Returns whether tables that have grown are within the limits. Leaves out no group.
     pub(super) fn allow(&mut self, tables: &mut [&mut SeriesTable]) -> bool {
         match self {
-            Self::Fixed => check_fixed(tables).is_ok(),
+            Self::Fixed(lease) => check_fixed(tables).is_ok() && lease.cover(size_bytes(tables)),
             Self::Memory(account) => account.record(size_bytes(tables)),
         }
     }

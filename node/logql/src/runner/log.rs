@@ -14,6 +14,7 @@ use super::picker::filter_stages;
 use super::top::{Found, Top};
 use super::{Stats, lines_bytes, rows_within};
 use crate::ast::LogExpr;
+use crate::budget::Lease;
 use crate::error::{EvalError, PlanError};
 use crate::fingerprint::Fingerprint;
 use crate::partial::{Entry, Partial, entry_bytes};
@@ -31,6 +32,8 @@ pub(super) struct LogRunner {
     direction: Direction,
     /// The selected entries with their encoded metadata.
     top: Top<Vec<u8>>,
+    /// The memory of the entries.
+    pub(super) lease: Lease,
     metadata: Pairs,
     fields: Fields,
     /// Whether the filters may need the metadata of the current block.
@@ -48,6 +51,7 @@ impl LogRunner {
             time: TimeRange { start: params.start, end: params.end },
             direction: params.direction,
             top: Top::new(params),
+            lease: Lease::default(),
             metadata: Pairs::default(),
             fields: Fields::default(),
             needs_metadata: false,
@@ -150,6 +154,7 @@ impl LogRunner {
             self.stats.rows_kept += 1;
             let same = &rows.timestamps[stream.rows.start..row];
             let rank = same.len() - same.partition_point(|other| *other < timestamp);
+            self.lease.charge(self.top.size_bytes() + rows.line(row).len() + rows.metadata_of(row).len())?;
             let found = Found {
                 rank: u32::try_from(rank).unwrap_or(u32::MAX),
                 line: String::from_utf8_lossy(rows.line(row)).into_owned(),
@@ -169,7 +174,7 @@ impl LogRunner {
         let mut streams: Vec<Arc<Labels>> = Vec::new();
         let mut places = HashMap::new();
         let mut entries = Vec::new();
-        let mut bytes = 0;
+        let (mut bytes, selected_bytes) = (0, self.top.size_bytes());
         let top = std::mem::replace(&mut self.top, Top::new(&QueryParams::instant(Timestamp::MIN)));
         for (timestamp, labels, found) in top.into_entries() {
             self.interrupt.check()?;
@@ -183,6 +188,7 @@ impl LogRunner {
             if bytes > ENTRIES_BYTES_MAX {
                 return Err(EvalError::EntriesBytesMax(ENTRIES_BYTES_MAX));
             }
+            self.lease.charge(selected_bytes.max(bytes as usize))?;
             entries.push(entry);
         }
         Ok(Partial::Log { streams: streams.iter().map(|labels| (**labels).clone()).collect(), entries })

@@ -19,8 +19,9 @@ use super::series::SeriesTable;
 use super::steps::Steps;
 use super::{Stats, line_of, lines_bytes, rows_within};
 use crate::ast::{Grouping, RangeOp, Stage};
-use crate::error::{EvalError, PlanError};
+use crate::error::{EvalError, PlanError, abridged};
 use crate::groups::{Amounts, Kept, Lines};
+use crate::inflation::{Inflation, source_bytes};
 use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, Selection};
 use crate::plan::{Grid, Leaf, Origins};
 use crate::selector::StreamMatcher;
@@ -41,6 +42,7 @@ pub(super) struct LeafRunner {
     pub(super) by_step: Option<SeriesTable>,
     origins: Origins,
     keyed: Keyed<Amount>,
+    inflation: Inflation,
     metadata: Pairs,
     fields: Fields,
     /// The row whose metadata `metadata` contains, as an index of `Rows::metadata`.
@@ -72,6 +74,7 @@ impl LeafRunner {
             by_step: None,
             origins: leaf.origins.clone(),
             keyed: Keyed::new(),
+            inflation: Inflation::default(),
             metadata: Pairs::default(),
             metadata_of: None,
             fields: Fields::default(),
@@ -374,7 +377,13 @@ impl LeafRunner {
             Some(_) | None => Amount::Line { changed_len: self.pipeline.changed_len() },
         };
         let target = self.keyed.target(&mut self.series, (&rows.detached, row), (&self.origins, &labels), amount)?;
-        Ok(Some(Outcome { target, amount }))
+        let source_bytes = || source_bytes(text, &stream.labels, rows.metadata_of(row));
+        match target {
+            Target::Series(_) => _ = self.inflation.add(self.series.last_key_bytes(), source_bytes)?,
+            // Each row would get a copy of this key. With whole lines, each copy counts.
+            Target::Gaps(_) => self.needs_text = self.inflation.add(self.keyed.last_template_bytes(), source_bytes)?,
+        }
+        Ok((!self.needs_text).then_some(Outcome { target, amount }))
     }
 
     /// Adds a row that passes.
@@ -462,6 +471,14 @@ pub(super) fn rows_of(selection: Selection, range: Range<usize>) -> Box<dyn Iter
 }
 
 fn pipeline_error(kind: &str, details: &str, labels: &RowLabels<'_>) -> EvalError {
-    let series = SeriesLabels::new(labels.iter().map(|(name, value)| (name.into(), value.into())));
-    EvalError::Pipeline { error: kind.to_owned(), details: details.to_owned(), series: series.to_string() }
+    let shown = |text| abridged(text, SHOWN_BYTES_MAX).into_owned();
+    let series =
+        SeriesLabels::new(labels.iter().take(SHOWN_LABELS_MAX).map(|(name, value)| (shown(name), shown(value))));
+    let cut = if labels.iter().nth(SHOWN_LABELS_MAX).is_some() { "…" } else { "" };
+    EvalError::Pipeline { error: kind.to_owned(), details: shown(details), series: format!("{series}{cut}") }
 }
+
+/// Maximum labels of a line in an error.
+const SHOWN_LABELS_MAX: usize = 64;
+/// Maximum size of each name and value there, and of the details.
+const SHOWN_BYTES_MAX: usize = 512;

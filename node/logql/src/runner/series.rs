@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::ast::Grouping;
-use crate::budget::Budget;
+use crate::budget::{Budget, Lease};
 use crate::error::EvalError;
 use crate::groups::{
     Batch, Cell, Groups, GroupsPart, HASHES, Kept, KeyList, Layout, Lines, NO_GROUP, Shards, Share, Sieve, Span, Sweep,
@@ -24,6 +24,10 @@ pub(super) struct SeriesTable {
     sieve: Sieve,
     /// The size of the keys at which adding rows fails, because the rows of one block have exceeded all limits.
     keys_bytes_max: usize,
+    /// The size up to which the keys may grow in the current block without `growth`.
+    free_bytes: usize,
+    /// The memory for further keys, until the limits of the runner apply at the end of the block.
+    pub(super) growth: Lease,
     /// An upper bound for the number of individual values in the summaries.
     values: u64,
     scratch: Vec<u8>,
@@ -38,7 +42,9 @@ impl SeriesTable {
             steps: grid.len(),
             sieve: Sieve::new(groups.layout().clone(), &[], 0..HASHES),
             groups,
-            keys_bytes_max: KEYS_BYTES_MAX,
+            keys_bytes_max: FIXED_KEYS_BYTES_MAX,
+            free_bytes: usize::MAX,
+            growth: Lease::default(),
             values: 0,
             scratch: Default::default(),
         }
@@ -49,6 +55,25 @@ impl SeriesTable {
         self.sieve = Sieve::new(self.groups.layout().clone(), shares, hashes);
         self.keys_bytes_max = KEYS_BYTES_MAX.min(2 * budget.undivided_bytes_max());
         self.groups.plan_for(budget.bytes_max());
+    }
+
+    /// Returns an empty table for the same series, with the same limit.
+    pub(super) fn beside(&self, kept: Kept, grid: Grid) -> Self {
+        Self { keys_bytes_max: self.keys_bytes_max, ..Self::new(self.key.clone(), kept, grid) }
+    }
+
+    pub(super) fn begin_block(&mut self) {
+        self.free_bytes = self.keys_bytes() + FREE_GROWTH_BYTES;
+    }
+
+    pub(super) fn end_block(&mut self) {
+        self.free_bytes = usize::MAX;
+        self.growth.cover(0);
+    }
+
+    /// Returns the size of the key in the last call of [`SeriesTable::place`].
+    pub(super) fn last_key_bytes(&self) -> usize {
+        self.scratch.len()
     }
 
     pub(super) fn kept(&self) -> Kept {
@@ -72,7 +97,7 @@ impl SeriesTable {
     /// Adds the records of a batch, and empties it.
     pub(super) fn add_batch(&mut self, batch: &mut Batch) -> Result<(), EvalError> {
         self.groups.add(batch, &mut self.sieve);
-        self.check_keys()
+        self.charge_keys(0)
     }
 
     pub(super) fn key(&self) -> &Grouping {
@@ -105,18 +130,19 @@ impl SeriesTable {
         if !self.sieve.keeps(key) {
             return Ok(NO_GROUP as usize);
         }
-        let at = self.groups.table.keys.place(key);
-        self.check_keys().map(|()| at)
+        self.charge_keys(self.scratch.len())?;
+        Ok(self.groups.table.keys.place(&self.scratch))
     }
 
     /// Like [`SeriesTable::place`], for the key of a group.
     pub(super) fn place_key(&mut self, key: &[u8]) -> Result<usize, EvalError> {
-        let at = if self.sieve.keeps(key) { self.groups.table.keys.place(key) } else { NO_GROUP as usize };
-        self.check_keys().map(|()| at)
+        self.charge_keys(key.len())?;
+        Ok(if self.sieve.keeps(key) { self.groups.table.keys.place(key) } else { NO_GROUP as usize })
     }
 
     /// Like [`SeriesTable::place`] for several keys, but faster. Appends their indexes to `places`, and empties `keys`.
     pub(super) fn place_all(&mut self, keys: &mut KeyList, places: &mut Vec<u32>) -> Result<(), EvalError> {
+        self.charge_keys(keys.size_bytes())?;
         if self.sieve.keeps_all() {
             self.groups.table.keys.place_all(keys, places);
         } else {
@@ -126,12 +152,22 @@ impl SeriesTable {
             places.extend(wanted.iter().map(|at| found.get(*at as usize).copied().unwrap_or(NO_GROUP)));
         }
         keys.clear();
-        self.check_keys()
+        Ok(())
     }
 
-    fn check_keys(&self) -> Result<(), EvalError> {
-        let fits = self.groups.table.keys.size_bytes() + self.shards_bytes() / 2 <= self.keys_bytes_max;
-        if fits { Ok(()) } else { Err(EvalError::MemoryMax(self.keys_bytes_max as u64)) }
+    /// Fails unless the keys may grow by `more_bytes`.
+    #[inline]
+    fn charge_keys(&mut self, more_bytes: usize) -> Result<(), EvalError> {
+        let bytes = self.keys_bytes() + more_bytes;
+        if bytes > self.keys_bytes_max {
+            return Err(EvalError::MemoryMax(self.keys_bytes_max as u64));
+        }
+        bytes.checked_sub(self.free_bytes).map_or(Ok(()), |beyond| self.growth.charge(beyond))
+    }
+
+    #[inline]
+    fn keys_bytes(&self) -> usize {
+        self.groups.table.keys.size_bytes() + self.shards_bytes() / 2
     }
 
     /// Adds `count` and `bytes` to the counters of the series at index `at`, for the steps `from..to`.
@@ -308,3 +344,7 @@ fn with_lines<T: Copy + Into<Lines>>(mut part: SeriesPart, cells: &[Cell<T>], sw
 const FEW: usize = 8;
 /// Maximum size of the keys of a table, whatever its other limits. Two such tables can still be merged.
 const KEYS_BYTES_MAX: usize = 1_536 << 20;
+/// Maximum size of the labels of a range aggregation in a scan without passes.
+pub const FIXED_KEYS_BYTES_MAX: usize = 80 << 20;
+/// Growth of the keys within one block that is charged only at its end: twice the text of a usual block.
+const FREE_GROWTH_BYTES: usize = 8 << 20;

@@ -166,6 +166,11 @@ impl<T: Ord> Top<T> {
         }
     }
 
+    /// Returns the approximate memory of the entries.
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.bytes as usize
+    }
+
     /// Returns whether the limit is 0.
     pub(crate) fn is_closed(&self) -> bool {
         self.limit == 0

@@ -41,7 +41,8 @@ impl Tool for Fields {
         let labels = labels.iter().map(|it| format!("{} {}", name(&it.label), it.cardinality));
         call.list(List::new("labels of the selector's streams, with their numbers of values", labels));
         let fields = fields.iter().map(|it| format!("{} {} {}", name(&it.label), name(&it.kind), it.cardinality));
-        let title = format!("fields of the newest {SAMPLE_LINES} lines, with their types and numbers of values there");
+        let title =
+            format!("fields of the newest {SAMPLE_LINES} lines at most, with their types and numbers of values there");
         call.list(List::new(title, fields));
         // Nodes of earlier releases lack this route.
         let saved: Vec<SavedField> = call.read(LIST_PATH, &[], "").await.unwrap_or_default();

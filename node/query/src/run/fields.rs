@@ -49,6 +49,7 @@ impl Run<'_> {
                 }
             };
             self.cancelled.within(|| add(worker, reader, rows)).map_err(|error| error.to_string())?;
+            reader.failure().map_or(Ok(()), |error| Err(error.to_string()))?;
             Ok(if reader.needs_text() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         };
         let read = self.scan(&wanted, Receiver::Unordered(&add))?;

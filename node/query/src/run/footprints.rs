@@ -4,22 +4,45 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::ControlFlow;
 
-use logmesh_logql::{Repeated, parse_selector};
+use logmesh_logql::{Lease, Repeated, parse_selector};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Counting, LineText, Rows};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_store::{Footprint, NewsRequest, ScanRequest, StreamRequest, Suspects};
+use parking_lot::Mutex;
 
 use super::{EachEntry, ReadStats, RowRequest, Run, STREAMS_MAX, interrupted};
 use crate::repeated::{FOOTPRINTS_MAX, Footprints, HASHES_MAX, NewsQuery, SegmentKey, Stage, Surveyed, SuspectQuery};
 use crate::tenants::Tagger;
-use crate::wire::{Outcome, Scanned, unreadable};
+use crate::wire::{Outcome, Scanned, labels_bytes, unreadable};
 
 /// The suspects among the streams of a tenant.
 struct TenantSuspects<'a> {
     all: &'a Footprints,
     tagger: &'a Tagger<'a>,
+}
+
+/// Charges the streams that the store remembers while it collects footprints.
+struct MetStreams {
+    lease: Lease,
+    bytes: usize,
+    selected: usize,
+    streams_max: usize,
+    failure: Option<String>,
+}
+
+impl MetStreams {
+    fn add(&mut self, labels: &Labels, is_selected: bool) {
+        // The store has the labels both encoded and decoded.
+        self.bytes += 2 * labels_bytes(labels) + usize::from(is_selected) * SELECTED_STREAM_BYTES;
+        self.selected += usize::from(is_selected);
+        if self.selected > self.streams_max {
+            self.failure = Some(format!("more than {} streams match", self.streams_max));
+        } else if let Err(error) = self.lease.charge(self.bytes) {
+            self.failure = Some(error.to_string());
+        }
+    }
 }
 
 impl Run<'_> {
@@ -29,28 +52,33 @@ impl Run<'_> {
         let known = self.ids.iter().filter_map(|id| Some((*id, query.known.get(&SegmentKey::of(id))?.clone())));
         let (known, mut deletions) = (&known.collect(), DefaultHasher::new());
         let (mut read, mut lists, mut batches) = (ReadStats::default(), Vec::new(), None);
+        let streams_max = (query.footprints_max as usize).clamp(STREAMS_MAX, NEWS_STREAMS_MAX);
+        let met =
+            Mutex::new(MetStreams { lease: self.budget.lease(), bytes: 0, selected: 0, streams_max, failure: None });
         for tenant in self.tenants {
             self.masks.version(tenant).hash(&mut deletions);
             let tagger = Tagger::new(tenant, self.tenants);
             let hash = |tagged: &Labels| selector.matches(tagged).then(|| Repeated::hash_of_stream(tagged));
             let news = self.store.news(NewsRequest {
                 streams: StreamRequest { tenant, range: query.range, required: &tagger.stored(&selector.required()) },
-                select: &|labels| tagger.with(labels, hash).filter(|_| self.may_read(labels)),
+                select: &|labels| {
+                    let hash = tagger.with(labels, hash).filter(|_| self.may_read(labels));
+                    met.lock().add(labels, hash.is_some());
+                    hash
+                },
                 segments: self.ids,
                 only: self.only,
                 known,
                 known_range: query.known_range,
                 precision: query.precision,
                 footprints_max: query.footprints_max.min(FOOTPRINTS_MAX) as usize / self.tenants.len(),
-                is_cancelled: &|| self.cancelled.is_raised(),
+                is_cancelled: &|| self.cancelled.is_raised() || met.lock().failure.is_some(),
             });
             if self.cancelled.is_raised() {
                 return Err(interrupted());
             }
+            met.lock().failure.take().map_or(Ok(()), Err)?;
             lists.extend(news.footprints);
-            if lists.len() > STREAMS_MAX {
-                return Err(format!("more than {STREAMS_MAX} streams match"));
-            }
             batches = Some(common(batches, news.batches));
             read.add_missing(news.outcome);
         }
@@ -177,3 +205,8 @@ fn common(
     let Some(earlier) = earlier else { return batches };
     batches.into_iter().filter_map(|(id, seqs)| Some((id, earlier.get(&id)?.intersection(&seqs)))).collect()
 }
+
+/// Maximum streams in the news of a node: its share of all footprints in a mesh of three. They take about 200 MB.
+const NEWS_STREAMS_MAX: usize = FOOTPRINTS_MAX as usize / 3;
+/// Approximate memory for the first footprints of a stream.
+const SELECTED_STREAM_BYTES: usize = 200;

@@ -115,21 +115,6 @@ fn compare_times(
     run.unwrap_or_else(|error| panic!("{error}"));
 }
 
-#[test]
-fn a_listing_fails_only_above_its_maximum() {
-    for list in [Listing::Streams, Listing::Values("id".to_owned())] {
-        let found = |count: usize| {
-            let mut found = Listed::default();
-            for id in 0..count {
-                found.add(&Labels::new([("id".to_owned(), id.to_string())]), &list);
-            }
-            found.finish(&list)
-        };
-        assert!(found(STREAMS_MAX).is_ok(), "{list:?}");
-        assert!(found(STREAMS_MAX + 1).is_err(), "{list:?}");
-    }
-}
-
 fn over_store(store: &Store, segment: SegmentId, plan: &Plan) -> Option<Partial> {
     let (work, selection) = (Work::Part(plan.part().unwrap().clone()), [(segment, Selection::All)].into());
     let scope = super::Scope::new(vec!["t".to_owned()], None);

@@ -82,12 +82,13 @@ struct Evaluator {
 
 impl Evaluator {
     fn run(&mut self, taken: &Taken, (masks, interrupt): (&Masks, &Interrupt)) -> Vec<TailUpdate> {
-        let mut updates = Vec::new();
+        let (mut updates, mut bytes) = (Vec::new(), 0);
         let mut missed = Dropped { count: taken.missed, ..Dropped::default() };
         for body in &taken.bodies {
             let Some(rows) = self.rows_of(body, masks) else { continue };
-            match self.partial(&rows, interrupt) {
+            match (bytes < GROUP_BYTES_MAX).then(|| self.partial(&rows, interrupt)).flatten() {
                 Some(partial) => {
+                    bytes += partial.size_bytes();
                     let parts = partial.split(UPDATE_BYTES).into_iter();
                     updates.extend(parts.map(TailUpdate::of).filter(TailUpdate::has_entries));
                 }
@@ -178,6 +179,8 @@ const DROPPED_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum time to evaluate a group of batches. Entries that are not evaluated by then are dropped. A guess: a query
 /// that takes longer would never catch up.
 const EVALUATION_MAX: Duration = Duration::from_secs(5);
+/// Size of the entries of a group of batches from which the other batches are dropped. Templates can make lines much longer.
+const GROUP_BYTES_MAX: usize = 32 << 20;
 /// Approximate maximum size of an update.
 const UPDATE_BYTES: usize = 256 << 10;
 /// Maximum streams in the cache of one tail. When the cache is full, it is cleared.

@@ -28,9 +28,9 @@ fn share_of_host(bytes: u64) -> u64 {
 /// Returns the least unused memory of this process's cgroup and its parents. `mount` is a line of `mountinfo`.
 fn spare_in_hierarchy(read: Read<'_>, mount: &str, groups: &str) -> Option<u64> {
     let (place, system) = mount.split_once(" - ")?;
-    let (controller, limits, used): (_, &[_], _) = match system.split(' ').next()? {
-        "cgroup2" => ("", &["memory.max", "memory.high"], "anon"),
-        "cgroup" => ("memory", &["memory.limit_in_bytes"], "total_rss"),
+    let (controller, limits, used) = match system.split(' ').next()? {
+        "cgroup2" => ("", &["memory.max", "memory.high"][..], "anon"),
+        "cgroup" => ("memory", &["memory.limit_in_bytes"][..], "total_rss"),
         _ => return None,
     };
     let mut groups = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
@@ -42,7 +42,7 @@ fn spare_in_hierarchy(read: Read<'_>, mount: &str, groups: &str) -> Option<u64> 
         let (statistics, limits) =
             (read("memory.stat"), limits.iter().filter_map(|name| read(name).trim().parse().ok()));
         // Version 1 also tells the limit of parents that are not mounted.
-        let limit = limits.chain(number(&statistics, "hierarchical_memory_limit")).min()?;
+        let limit: u64 = limits.chain(number(&statistics, "hierarchical_memory_limit")).min()?;
         Some(limit.saturating_sub(number(&statistics, used).unwrap_or(0)))
     };
     Path::new(own).strip_prefix(root).ok()?.ancestors().filter_map(unused).min()

@@ -27,7 +27,7 @@ impl MemoryShares {
             store: share(memory_bytes, [25, 125, 200]),
             // More memory would not make these faster.
             scans: share(capped, [80, 160, 320]),
-            comparisons: share(capped, [4, 16, 48]),
+            comparisons: share(capped, [4, 24, 48]),
             pushes: share(capped, [8, 48, 64]),
         }
     }

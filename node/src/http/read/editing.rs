@@ -112,7 +112,7 @@ async fn sample(
     let Ok(Expr::Log(log)) = logql::parse_request(query) else { return Ok(Default::default()) };
     let range = request.range(HOUR)?;
     let params = QueryParams { limit: SAMPLE_LINES, ..QueryParams::range(range.start, range.end, HOUR) };
-    let (streams, completeness) = app.queries.read_streams(&request.scope, log, &params).await?;
+    let (streams, completeness) = app.queries.read_sample(&request.scope, log, &params).await?;
     let texts = streams.iter().flat_map(pairs).filter_map(|(name, value)| match field {
         Some(field) => (name == field).then_some(value),
         None => Some(name),

@@ -7,9 +7,11 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::record::Labels;
-use logmesh_query::StreamSet;
-use serde_json::json;
+use logmesh_query::{Evaluated, StreamSet};
+use serde::{Serialize, Serializer};
+use serde_json::{Value, json};
 
+use super::super::held::hold;
 use super::super::refusal::Refused;
 use super::request::{HttpRequest, ReadRequest, SIX_HOURS};
 use crate::app::{App, SharedApp};
@@ -17,8 +19,7 @@ use crate::app::{App, SharedApp};
 /// `/loki/api/v1/labels`
 pub(in super::super) async fn labels(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
     let request = ReadRequest::read(&app, request).await?;
-    let (names, completeness) = texts(&app, &request, None).await?;
-    request.answer(&json!(names).to_string(), &completeness)
+    answer(&request, texts(&app, &request, None).await?, |texts| texts)
 }
 
 /// `/loki/api/v1/label/{name}/values`
@@ -28,8 +29,7 @@ pub(in super::super) async fn label_values(
     request: HttpRequest,
 ) -> Result<Response, Refused> {
     let request = ReadRequest::read(&app, request).await?;
-    let (values, completeness) = texts(&app, &request, Some(name)).await?;
-    request.answer(&json!(values).to_string(), &completeness)
+    answer(&request, texts(&app, &request, Some(name)).await?, |texts| texts)
 }
 
 /// `/api/prom/label`, with the response format of Loki's old API.
@@ -38,8 +38,7 @@ pub(in super::super) async fn legacy_labels(
     request: HttpRequest,
 ) -> Result<Response, Refused> {
     let request = ReadRequest::read(&app, request).await?;
-    let (names, completeness) = texts(&app, &request, None).await?;
-    request.answer_bare(json!({ "values": names }), &completeness)
+    answer_legacy(&request, texts(&app, &request, None).await?)
 }
 
 /// `/api/prom/label/{name}/values`, with the response format of Loki's old API.
@@ -49,8 +48,7 @@ pub(in super::super) async fn legacy_label_values(
     request: HttpRequest,
 ) -> Result<Response, Refused> {
     let request = ReadRequest::read(&app, request).await?;
-    let (values, completeness) = texts(&app, &request, Some(name)).await?;
-    request.answer_bare(json!({ "values": values }), &completeness)
+    answer_legacy(&request, texts(&app, &request, Some(name)).await?)
 }
 
 /// `/loki/api/v1/series`. Without a selector, lists all streams.
@@ -60,8 +58,7 @@ pub(in super::super) async fn series(State(app): State<SharedApp>, request: Http
         request.params.all("match[]").chain(request.params.all("match")).map(str::to_owned).collect();
     let streams = app.queries.streams(&request.scope, stream_set(&request, selectors)?).await?;
     request.readers.check_listed(streams.result.len())?;
-    let series: Vec<BTreeMap<_, _>> = streams.result.iter().map(|labels| labels.iter().collect()).collect();
-    request.answer(&json!(series).to_string(), &streams.completeness)
+    answer(&request, streams, |streams| Vec::from_iter(streams.into_iter().map(Series)))
 }
 
 /// `/loki/api/v1/detected_labels`: label names with their numbers of values.
@@ -81,13 +78,33 @@ pub(in super::super) async fn detected_labels(
     request.answer_bare(json!({ "detectedLabels": labels }), &streams.completeness)
 }
 
-async fn texts(
-    app: &App,
-    request: &ReadRequest,
-    name: Option<String>,
-) -> Result<(BTreeSet<String>, Completeness), Refused> {
+/// Answers with a list. Its memory stays reserved until the client has read it.
+fn answer<T, S: Serialize>(request: &ReadRequest, list: Evaluated<T>, shown: fn(T) -> S) -> Result<Response, Refused> {
+    let data = serde_json::to_string(&shown(list.result)).expect("texts can be written as JSON");
+    Ok(hold(request.answer(&data, &list.completeness)?, list.admitted.map(|admitted| admitted.into_memory(data.len()))))
+}
+
+fn answer_legacy(request: &ReadRequest, list: Evaluated<BTreeSet<String>>) -> Result<Response, Refused> {
+    let bytes = list.result.iter().map(String::len).sum();
+    let fields = Value::from_iter([("values", Value::from_iter(list.result))]);
+    Ok(hold(
+        request.answer_bare(fields, &list.completeness)?,
+        list.admitted.map(|admitted| admitted.into_memory(bytes)),
+    ))
+}
+
+/// Labels that are written as an object.
+struct Series(Labels);
+
+impl Serialize for Series {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter())
+    }
+}
+
+async fn texts(app: &App, request: &ReadRequest, name: Option<String>) -> Result<Evaluated<BTreeSet<String>>, Refused> {
     let selectors = request.params.first("query").map(str::to_owned).into_iter().collect();
-    texts_of(app, request, selectors, name).await
+    Ok(app.queries.labels(&request.scope, stream_set(request, selectors)?, name).await?)
 }
 
 /// Returns the values of the label `name`, or all names, of the streams that match any of `selectors`, or of all streams

@@ -114,7 +114,7 @@ impl ReadRequest {
     /// With `strict=true`, an incomplete answer becomes a 503.
     pub(super) fn answer(&self, data: &str, completeness: &Completeness) -> Result<Response, Refused> {
         let missing = missing::fields_text(completeness);
-        self.respond(format!("{{\"status\":\"success\",\"data\":{data}{missing}}}"), completeness)
+        self.respond(["{\"status\":\"success\",\"data\":", data, &missing, "}"].concat(), completeness)
     }
 
     /// Tells whether the client prefers some of the series to an error if there are too many.

@@ -6,21 +6,32 @@ use super::Groups;
 /// and `$$` is a dollar sign. A name is the longest sequence of letters, digits and underscores. Missing groups are
 /// empty. Any other dollar sign is a literal.
 pub fn expand(groups: &Groups<'_, '_>, replacement: &str, out: &mut String) {
+    each_piece(groups, replacement, |piece| out.push_str(piece));
+}
+
+/// Returns how many bytes [`expand`] would append.
+pub fn expanded_len(groups: &Groups<'_, '_>, replacement: &str) -> usize {
+    let mut len = 0;
+    each_piece(groups, replacement, |piece| len += piece.len());
+    len
+}
+
+fn each_piece(groups: &Groups<'_, '_>, replacement: &str, mut visit: impl FnMut(&str)) {
     let mut rest = replacement;
     while let Some(at) = rest.find('$') {
-        out.push_str(&rest[..at]);
+        visit(&rest[..at]);
         rest = &rest[at + 1..];
         if let Some(behind) = rest.strip_prefix('$') {
-            out.push('$');
+            visit("$");
             rest = behind;
         } else if let Some((name, behind)) = reference(rest) {
-            out.push_str(group(groups, name));
+            visit(group(groups, name));
             rest = behind;
         } else {
-            out.push('$');
+            visit("$");
         }
     }
-    out.push_str(rest);
+    visit(rest);
 }
 
 /// Returns the name after a dollar sign, and the text after it.

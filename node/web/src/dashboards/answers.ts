@@ -2,11 +2,11 @@
 
 import { columnOf, merging } from "../analysis";
 import { length, plural } from "../format";
-import { type Labels, type Line, toLines } from "../lines";
+import { askNewest, type Labels, type Line, toLines } from "../lines";
 import { type Filter, isLogQuery, withFilter, withStage } from "../logql";
 import { type Asked, askOverTime, limitOf, measure, type Measured, measureOf } from "../measure";
 import { type Curve, keyOf, numbersOf, type Point } from "../metric";
-import { askInForm, bounds, type Completeness, type Stream } from "../node";
+import { bounds, type Completeness } from "../node";
 import { askPatterns, type Ranked, rankPatterns } from "../patterns";
 import { COUNT, needsNumbers, type Question, readQuestion, writeQuestion } from "../question";
 import type { Column } from "../ranking";
@@ -101,8 +101,7 @@ export async function askSearch(asking: Asking): Promise<Answer> {
   const queries = [translated.query];
   for (const { query } of content.more ?? [])
     queries.push((await translate(searchOf({ ...content, query }, frame), asking)).query);
-  const lines = await askLines(queries, asking);
-  return { ...answer, lines, note: lines.length < LINES_MAX ? plural(lines.length, "line") : `newest ${LINES_MAX}` };
+  return { ...answer, ...(await askLines(queries, asking)) };
 }
 
 interface Translated {
@@ -132,28 +131,23 @@ async function translate(search: Place, { frame, signal }: Asking): Promise<Tran
   return translated;
 }
 
-async function askLines(
-  queries: string[],
-  { content, frame, signal, note }: Asking,
-): Promise<NonNullable<Answer["lines"]>> {
+async function askLines(queries: string[], { content, frame, signal, note }: Asking): Promise<Partial<Answer>> {
   // A column can show a saved field.
   if (content.columns) await knowSaved();
   const all = [];
+  let limit = LINES_MAX;
   for (const query of queries) {
-    const params = {
-      query: content.columns ? withHidden(query) : query,
-      ...bounds(frame.range),
-      limit: LINES_MAX,
-      direction: "backward",
-    };
-    const reply = await askInForm<{ result: Stream[] }>("query_range", params, signal);
+    const params = { query: content.columns ? withHidden(query) : query, ...bounds(frame.range) };
+    const reply = await askNewest(params, limit, signal);
+    limit = reply.limit;
     note(reply);
     all.push(...toLines(reply.data.result, true).map(line => ({ line, query })));
   }
-  return all
+  const lines = all
     .sort((a, b) => Number(BigInt(a.line.ns) - BigInt(b.line.ns)))
     .reverse()
-    .slice(0, LINES_MAX);
+    .slice(0, limit);
+  return { lines, note: lines.length < limit ? plural(lines.length, "line") : `newest ${limit}` };
 }
 
 async function askValues(search: Place, translated: Translated, asking: Asking): Promise<Partial<Answer>> {

@@ -1,8 +1,9 @@
 // The route of experiments, and the names of fields that the form offers.
 
 import { parseFields } from "../fields";
+import { askNewest } from "../lines";
 import { ALL } from "../logql";
-import { askInForm, bounds, readReply, type Reply, request, type Stream } from "../node";
+import { bounds, readReply, type Reply, request } from "../node";
 import { rangeOf, type Span } from "../time";
 import { translate } from "../words";
 import { type Design, writeDesign } from "./design";
@@ -78,8 +79,7 @@ const SAMPLE = 50;
 export async function sampleFields(words: string, span: Span, signal: AbortSignal): Promise<[string, string][]> {
   const range = rangeOf(span);
   const { query } = await translate({ query: ALL, words, trace: null }, range, signal);
-  const params = { query, ...bounds(range), limit: SAMPLE };
-  const { data } = await askInForm<{ result: Stream[] }>("query_range", params, signal);
+  const { data } = await askNewest({ query, ...bounds(range) }, SAMPLE, signal);
   const fields = data.result.flatMap(({ stream, values }) =>
     values.flatMap(([, text, extra]) =>
       Object.entries({ ...parseFields(text).fields, ...extra?.structuredMetadata, ...extra?.parsed, ...stream }),

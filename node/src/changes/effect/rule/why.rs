@@ -24,9 +24,12 @@ pub(super) async fn examine(app: &App, rule: &Rule, impact: &Impact, range: Time
     let scope = Scope::new(impact.tenants.iter().map(|one| one.tenant.clone()).collect(), None);
     let (definition, mut within) = (&rule.definition, all_streams());
     if let Some(selector) = rule.selector() {
-        let (streams, _) = app.queries.streams(&scope, StreamSet { range, selectors: Vec::new() }).await?.into_parts();
+        let (streams, listed) =
+            app.queries.streams(&scope, StreamSet { range, selectors: Vec::new() }).await?.into_parts();
         let (own, matcher) = (definition.clone(), selector.clone());
-        if let Some(why) = app.queries.run_blocking(move || of_selector(&own, &matcher, &streams)).await? {
+        if listed.complete
+            && let Some(why) = app.queries.run_blocking(move || of_selector(&own, &matcher, &streams)).await?
+        {
             return Ok(why);
         }
         within.selector.matchers.extend(selector.selector().matchers.iter().cloned());

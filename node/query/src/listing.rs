@@ -1,0 +1,126 @@
+//! Collects the distinct streams, label names or label values of a listing in bounded memory.
+
+use std::borrow::Borrow;
+use std::collections::BTreeSet;
+
+use logmesh_protocol::record::Labels;
+
+use super::wire::{Listing, Outcome, labels_bytes, text_bytes};
+
+/// The items that a node has found.
+pub(super) struct Listed<'a> {
+    list: &'a Listing,
+    streams: BTreeSet<Labels>,
+    texts: BTreeSet<String>,
+    space: Space,
+    /// Whether the coordinator marks a cut list as incomplete.
+    may_be_cut: bool,
+}
+
+struct Space {
+    bytes: usize,
+    bytes_max: usize,
+    is_cut: bool,
+}
+
+/// Returns selectors that let each node cut its list at `bytes_max`. The request is a comment. An older release ignores it,
+/// and fails if its list is too long.
+pub(super) fn allowing_cut(mut selectors: Vec<String>, bytes_max: usize) -> Vec<String> {
+    let last = selectors.pop().unwrap_or_else(|| "{}".to_owned());
+    let asking = format!("{CUT_AT}{bytes_max}\n{last}");
+    selectors.push(if asking.len() <= logmesh_logql::QUERY_BYTES_MAX { asking } else { last });
+    selectors
+}
+
+impl<'a> Listed<'a> {
+    pub(super) fn new(list: &'a Listing, selectors: &[String]) -> Self {
+        let asked = selectors.last().and_then(|text| text.strip_prefix(CUT_AT)?.lines().next()?.parse().ok());
+        let space = Space { bytes: 0, bytes_max: asked.unwrap_or(BYTES_MAX).min(BYTES_MAX), is_cut: false };
+        Self { list, streams: BTreeSet::new(), texts: BTreeSet::new(), space, may_be_cut: asked.is_some() }
+    }
+
+    /// Returns whether a stream would add nothing.
+    pub(super) fn has(&self, labels: &Labels) -> bool {
+        match self.list {
+            Listing::Streams => self.streams.contains(labels),
+            Listing::Names => labels.iter().all(|(name, _)| self.texts.contains(name)),
+            Listing::Values(name) => labels.value(name).is_none_or(|value| self.texts.contains(value)),
+        }
+    }
+
+    pub(super) fn add(&mut self, labels: &Labels) {
+        let Self { list, streams, texts, space, .. } = self;
+        match list {
+            Listing::Streams => space.add(streams, labels, labels_bytes),
+            Listing::Names => labels.iter().for_each(|(name, _)| space.add(texts, name, text_bytes)),
+            Listing::Values(name) => {
+                labels.value(name).into_iter().for_each(|value| space.add(texts, value, text_bytes))
+            }
+        }
+    }
+
+    pub(super) fn size_bytes(&self) -> usize {
+        self.space.bytes
+    }
+
+    /// Returns the list, and whether it lacks items.
+    pub(super) fn finish(self) -> Result<(Outcome, bool), String> {
+        if self.space.is_cut && !self.may_be_cut {
+            return Err(format!("the list has more than {BYTES_MAX} bytes; narrow the selector or the time range"));
+        }
+        let outcome = match self.list {
+            Listing::Streams => Outcome::Streams(self.streams.into_iter().collect()),
+            Listing::Names | Listing::Values(_) => Outcome::Texts(self.texts.into_iter().collect()),
+        };
+        Ok((outcome, self.space.is_cut))
+    }
+}
+
+impl Space {
+    /// Adds an item. Keeps the first items in their order, so that a cut list does not change from one request to the next.
+    fn add<T: ?Sized + Ord + ToOwned<Owned: Ord>>(
+        &mut self,
+        set: &mut BTreeSet<T::Owned>,
+        item: &T,
+        size: fn(&T) -> usize,
+    ) {
+        if (self.is_cut && set.last().is_none_or(|last| item.cmp(last.borrow()).is_gt())) || set.contains(item) {
+            return;
+        }
+        self.bytes += size(item);
+        set.insert(item.to_owned());
+        while self.bytes > self.bytes_max
+            && let Some(last) = set.pop_last()
+        {
+            (self.bytes, self.is_cut) = (self.bytes - size(last.borrow()), true);
+        }
+    }
+}
+
+/// The warning of an answer with a cut list.
+pub(super) const CUT: &str =
+    "the list is cut, because it is too long for query.memory_max; narrow the selector or the time range";
+/// The start of a selector that allows a cut. Other nodes recognise this text, so it must not change.
+const CUT_AT: &str = "# logmesh: cut at ";
+/// Maximum memory of one node's list.
+const BYTES_MAX: usize = 128 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_is_cut_only_for_a_coordinator_that_says_so() {
+        let list = Listing::Values("id".to_owned());
+        let found = |selectors: &[String], ids: &str| {
+            let mut found = Listed::new(&list, selectors);
+            found.space.bytes_max = 2 * text_bytes("a");
+            ids.chars().for_each(|id| found.add(&Labels::new([("id".to_owned(), id.to_string())])));
+            found.finish()
+        };
+        assert!(matches!(found(&[], "abab"), Ok((_, false))));
+        assert!(found(&[], "abc").is_err());
+        let cut = found(&allowing_cut(Vec::new(), 1), "dcaeb");
+        assert!(matches!(cut, Ok((Outcome::Texts(texts), true)) if texts == ["a", "b"]));
+    }
+}
