@@ -147,6 +147,10 @@ impl<'t> Groups<'_, 't> {
 
 /// Compiles an expression that must match the whole text, as in label matchers.
 pub fn anchored(pattern: &str) -> Result<TextRegex, RegexError> {
+    kept::kept(pattern, compile_anchored, |regex| regex.cost).map(Arc::unwrap_or_clone)
+}
+
+fn compile_anchored(pattern: &str) -> Result<TextRegex, RegexError> {
     let (translated, cost) = translate(pattern)?;
     TextRegex::new(pattern, &format!("\\A(?:{translated})\\z"), cost)
 }

@@ -136,11 +136,19 @@ impl Pairs {
         let [start, end] = name.map(str::as_bytes);
         let has_name = |place: &(u32, u32, u32)| {
             (place.1 - place.0) as usize == start.len() + end.len()
-                && self.name_at(place).split_at(start.len()) == (start, end)
+                && is_same_name(&self.name_at(place)[..start.len()], start)
+                && self.name_at(place).ends_with(end)
         };
         let at = self.places.iter().position(has_name)?;
         Some((at, &self.text[self.places[at].1 as usize..self.places[at].2 as usize]))
     }
+}
+
+/// Compares names of equal length. Begins at the end of long ones, because nested fields all start with the name of their object.
+#[inline]
+fn is_same_name(one: &[u8], other: &[u8]) -> bool {
+    const STEP_BYTES: usize = 256;
+    if one.len() <= STEP_BYTES { one == other } else { one.rchunks(STEP_BYTES).eq(other.rchunks(STEP_BYTES)) }
 }
 
 /// The labels extracted from a line, the changes to its stream labels and metadata, and its error.

@@ -1,11 +1,14 @@
 //! Regular expressions whose named groups become labels.
 
+use std::sync::Arc;
+
 use logmesh_base::rows::Literal;
 use memchr::memmem::Finder;
 use regex_automata::MatchKind;
 use regex_automata::util::prefilter::Prefilter;
 use regex_syntax::hir::Look;
 
+use super::kept::kept;
 use super::{Literals, REGEX_NESTING_MAX, RegexError, TextRegex, translate};
 
 /// A regular expression with at least one named group.
@@ -25,6 +28,10 @@ pub struct GroupRegex {
 
 /// Compiles an expression with at least one named group.
 pub fn grouped(pattern: &str) -> Result<GroupRegex, RegexError> {
+    kept(pattern, compile, |grouped| grouped.regex.cost).map(Arc::unwrap_or_clone)
+}
+
+fn compile(pattern: &str) -> Result<GroupRegex, RegexError> {
     let (translated, cost) = translate(pattern)?;
     let regex = TextRegex::new(pattern, &translated, cost)?;
     let named = |(at, name): (usize, Option<&str>)| name.map(|name| (at, name.to_owned()));
