@@ -63,5 +63,6 @@ const READERS: &[(&str, &str)] = &[
     ("src/shell/original.rs", "its own file"),
     ("store/", "its own files"),
     ("collect/src/journal/rights.rs", "the files of systemd"),
+    ("runtime/src/config/host_memory.rs", "the kernel's figures of memory"),
     ("src/listen/udp.rs", "the kernel's table of sockets"),
 ];

@@ -1,5 +1,5 @@
 //! Compares queries over the store, which reads only the headers and columns that they need, with the same queries over
-//! plain lines. Also tests the limit of listings.
+//! plain lines.
 
 mod fields;
 mod keys;

@@ -85,7 +85,10 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), text.join("\n")).unwrap();
         let typed = Typed { file: Some(file.path().to_owned()), ..Typed::default() };
-        let (read, plain) = (Loaded::load(&typed).unwrap(), Loaded::load(&Typed::default()).unwrap());
+        // A small host would lower the default.
+        let large =
+            Typed { environment: [("LOGMESH_MEMORY".to_owned(), "2GiB".to_owned())].into(), ..Typed::default() };
+        let (read, plain) = (Loaded::load(&typed).unwrap(), Loaded::load(&large).unwrap());
         assert_eq!(read.admit().unwrap(), plain.admit().unwrap());
     }
 
