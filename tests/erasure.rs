@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
+mod costs;
 mod places;
 
 use std::collections::BTreeSet;

@@ -22,6 +22,13 @@ impl Part {
     }
 }
 
+impl crate::ast::LogExpr {
+    /// Returns a condition that every entry meets if it passes the stages.
+    pub fn condition(&self) -> Condition {
+        of_stages(&self.stages)
+    }
+}
+
 impl Work {
     /// Like [`Part::condition`], for the aggregations that are not left out.
     pub(crate) fn condition(&self) -> Condition {

@@ -18,7 +18,7 @@ use logmesh_protocol::rows::{LineText, Rows};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::recorder::ALERTS_TENANT;
-use logmesh_store::{Hiding, Needed, ReadError, ScanOutcome, ScanRequest, Store};
+use logmesh_store::{Hiding, Needed, Probe, ReadError, ScanOutcome, ScanRequest, Store};
 use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 use tracing::warn;
@@ -205,6 +205,21 @@ impl Mask {
 }
 
 impl Hiding for Mask {
+    fn without(&self, erased: &[DeletionId]) -> Arc<dyn Hiding> {
+        let rules = self.rules.iter().filter(|rule| rule.only_blanks || erased.binary_search(&rule.id).is_err());
+        Arc::new(Self::new(Arc::new(rules.cloned().collect())).until(&self.interrupt))
+    }
+
+    fn may_hide_in(
+        &self,
+        streams: &[Arc<Labels>],
+        (first, last): (Timestamp, Timestamp),
+        may_meet: &dyn Fn(&Probe) -> bool,
+    ) -> bool {
+        let mut rules = self.covering(first, last).filter(|rule| streams.iter().any(|labels| rule.matches(labels)));
+        rules.any(|rule| rule.probe().is_none_or(may_meet))
+    }
+
     fn version(&self, first: Timestamp, last: Timestamp) -> Option<u64> {
         self.covering(first, last).map(|rule| u128::from_le_bytes(*rule.id.as_bytes()) as u64).reduce(u64::wrapping_add)
     }
@@ -234,17 +249,18 @@ pub(super) fn visible(
         matches: &|labels| streams.contains(labels),
         newest_first: true,
         lines: LineText::Lengths,
+        needs_only_streams: true,
         hiding: Some(mask),
         is_cancelled: &|| cancelled.is_raised(),
         ..ScanRequest::new(tenant, range, segments)
     };
     let outcome = store.scan(&request, &mut |scanned| {
-        found.extend(scanned.rows.streams.iter().map(|stream| (*stream.labels).clone()));
+        found.extend(scanned.rows.streams.iter().filter_map(|stream| streams.get(&*stream.labels)));
         if found.len() == streams.len() || cancelled.is_raised() {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())
         }
     })?;
-    Ok((found, outcome))
+    Ok((found.into_iter().cloned().collect(), outcome))
 }

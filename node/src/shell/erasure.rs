@@ -44,10 +44,9 @@ impl Erasing<'_> {
 
     fn remove(&self, segment: &SegmentId, seqs: &SeqSet, ids: &[DeletionId]) -> Result<Erased, String> {
         let eraser = self.masks.eraser(ids)?;
-        let hash = blake3::hash(&Vec::from_iter(ids.iter().flat_map(|id| *id.as_bytes())));
         let erasure = Erasure {
-            key: *hash.as_bytes().first_chunk().expect("a hash has 32 bytes"),
-            may_cover: &|seqs| eraser.finds(self.store, segment, seqs),
+            ids,
+            may_cover: &|seqs, ids| self.masks.eraser(ids).map_or(true, |open| open.finds(self.store, segment, seqs)),
             covers: &|tenant, labels, record| eraser.covers(tenant, labels, record),
             blanks: &|tenant, record| eraser.blanks(tenant, record),
         };

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::{Class, ExtentId, SegmentId, Window};
+use logmesh_base::seq_set::SeqSet;
 use parking_lot::{Mutex, RwLock};
 use rocksdb::statistics::Ticker;
 use rocksdb::{
@@ -107,8 +108,19 @@ pub(crate) enum PackState {
 pub(crate) struct Marks {
     /// The windows whose purge has begun or ended. Removals from them need another one. `None` until it is read.
     pub(crate) purged: Option<Vec<RangeInclusive<Window>>>,
-    /// The segment that is being checked, unless its extents have changed since the check began.
-    pub(crate) checking: Option<SegmentId>,
+    /// The segment that is being checked, and the batches whose extents have changed since the check began.
+    pub(crate) checking: Option<(SegmentId, SeqSet)>,
+    /// The segments that have no mark, because only some of their extents are checked.
+    pub(crate) partly: BTreeMap<SegmentId, Checked>,
+}
+
+/// Extents of a segment that have no records of some erasures.
+#[derive(Clone, Default)]
+pub(crate) struct Checked {
+    /// The hash of the ids of the erasures.
+    pub(crate) key: [u8; 16],
+    /// Selects the extents. Says nothing about batches of the tail.
+    pub(crate) seqs: SeqSet,
 }
 
 impl Db {
@@ -152,6 +164,13 @@ impl Db {
     /// Writes `batch` atomically and durably.
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), WriteError> {
         self.write_built(&|| WriteBatch::from_data(batch.data()))
+    }
+
+    /// Writes a batch whose loss only repeats work. Needs no fsync, and gives up if RocksDB has stopped writes.
+    pub(crate) fn write_hint(&self, batch: WriteBatch) -> Result<(), WriteError> {
+        let mut options = WriteOptions::default();
+        options.set_no_slowdown(true);
+        if batch.is_empty() || self.rocks.write_opt(batch, &options).is_ok() { Ok(()) } else { self.check_background() }
     }
 
     /// Like [`Db::write`], for a batch that changes `segment`.
@@ -438,6 +457,11 @@ impl<'a> View<'a> {
         options.set_iterate_upper_bound(end);
         let items = self.snapshot().map(|it| it.iterator_cf_opt(self.db.family(family), options, IteratorMode::Start));
         items.into_iter().flatten().map(move |item| item.map_err(|error| self.db.read_failed(family, error)))
+    }
+
+    /// Returns whether there is a key from `start` (inclusive) to `end` (exclusive). If that cannot be read, returns true.
+    pub(crate) fn has_keys(&self, family: Family, (start, end): &(Vec<u8>, Vec<u8>)) -> bool {
+        self.range(family, start, end).next().is_some()
     }
 
     /// Returns the last entry between `start` and `key`, both inclusive.

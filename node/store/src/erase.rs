@@ -16,18 +16,20 @@ use rocksdb::WriteBatch;
 use crate::batch::Packed;
 use crate::batch::blank::{Blanks, erase_and_blank};
 use crate::cores;
-use crate::db::Db;
+use crate::db::{Checked, Db};
 use crate::error::SealError;
 use crate::held::Held;
+use crate::keys::{Family, segment_bounds};
+use crate::marks::{all_batches, key_of};
 use crate::seal::{Priority, Source};
 use crate::tail::put_batch;
 
 /// The records to remove from a segment.
 pub struct Erasure<'a> {
-    /// Identifies what `covers` selects. The store does not check extents again that it has found clean under this key.
-    pub key: [u8; 16],
-    /// Returns whether these batches of an extent may have such records. If not, the store does not rebuild them.
-    pub may_cover: &'a dyn Fn(&SeqSet) -> bool,
+    /// The erasures whose records `covers` selects. Neither checks nor scans search an extent for them again.
+    pub ids: &'a [DeletionId],
+    /// Returns whether these batches of an extent may have records of these erasures. If not, the store does not rebuild them.
+    pub may_cover: &'a dyn Fn(&SeqSet, &[DeletionId]) -> bool,
     /// Selects the records.
     pub covers: &'a SharedCovers<'a>,
     /// Changes records that stay.
@@ -73,27 +75,42 @@ struct Pass<'a> {
 
 impl Pass<'_> {
     fn run(&mut self, seqs: &SeqSet) -> Result<(), SealError> {
-        let are_extents_clean = self.db.begin_check(self.segment, self.erasure.key)?;
-        let (all, mut has_seen_extents) = (self.db.view().held(self.segment)?, !are_extents_clean);
+        let (db, ids) = (self.db, self.erasure.ids);
+        let (known, mut clean) =
+            (db.begin_check(self.segment, ids)?, Checked { key: key_of(ids), seqs: SeqSet::new() });
+        let is_marked = known.key == clean.key && known.seqs == all_batches();
+        // Every start asks for all segments, and must not read their ledgers.
+        if is_marked && !db.view().has_keys(Family::Tail, &segment_bounds(self.segment)) {
+            return Ok(());
+        }
+        let (done, all, mut sealed) = (db.erasures_of(known.key), db.view().held(self.segment)?, SeqSet::new());
+        let new = Vec::from_iter(ids.iter().copied().filter(|id| done.binary_search(id).is_err()));
         for held in &all {
-            let (is_extent, is_wanted) = (matches!(held, Held::Extent(..)), held.range().any(|seq| seqs.contains(seq)));
-            has_seen_extents &= is_wanted || !is_extent;
-            if !is_wanted
-                || is_extent && (are_extents_clean || !(self.erasure.may_cover)(&SeqSet::from_range(held.range())))
-            {
+            let batches = SeqSet::from_range(held.range());
+            let is_wanted = !batches.intersection(seqs).is_empty();
+            if let Held::Batch(..) = held {
+                _ = is_wanted && self.erase_unless_damaged(held)?;
                 continue;
             }
-            match self.erase_held(held) {
-                Err(SealError::Damaged(more)) => self.erased.damaged = self.erased.damaged.union(&more),
-                other => other?,
+            sealed = sealed.union(&batches);
+            let open = if known.seqs.is_superset(&batches) { &new } else { ids };
+            if open.is_empty()
+                || is_wanted && (!(self.erasure.may_cover)(&batches, open) || self.erase_unless_damaged(held)?)
+            {
+                clean.seqs = clean.seqs.union(&batches);
             }
         }
         self.write_tail()?;
-        if has_seen_extents && self.erased.damaged.is_empty() && all.iter().any(|held| matches!(held, Held::Extent(..)))
-        {
-            self.db.finish_check(self.segment, self.erasure.key)?;
+        if is_marked { Ok(()) } else { Ok(db.finish_check(self.segment, &clean, &sealed)?) }
+    }
+
+    /// Returns false if some of the batches are damaged.
+    fn erase_unless_damaged(&mut self, held: &Held) -> Result<bool, SealError> {
+        match self.erase_held(held) {
+            Err(SealError::Damaged(more)) => self.erased.damaged = self.erased.damaged.union(&more),
+            other => return other.map(|()| true),
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Removes the covered records from a batch of the tail, or from all batches of an extent.

@@ -94,6 +94,7 @@ pub use foreign::{Foreign, Located, ObjectReader};
 pub use frames::Frames;
 pub use logmesh_base::format::DiskFormat;
 pub use logmesh_base::ledger::LedgerEntry;
+pub use logmesh_blocks::Probe;
 pub use marks::Reach;
 pub use open::is_locked;
 pub use recover::Recovered;

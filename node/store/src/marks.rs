@@ -1,4 +1,4 @@
-//! Remembers the work of erasures, so that a restart repeats none of it and a crash skips none.
+//! Remembers the work of erasures, so that neither a restart nor a query repeats it, and a crash skips none.
 //!
 //! The marks are settings, and change in the same atomic write as the data that they describe.
 
@@ -8,9 +8,10 @@ use std::ops::RangeInclusive;
 use logmesh_base::format::DiskFormat;
 use logmesh_base::id::DeletionId;
 use logmesh_base::segment::{SegmentId, Window};
+use logmesh_base::seq_set::SeqSet;
 use rocksdb::WriteBatch;
 
-use crate::db::{Db, SETTING_VERSION};
+use crate::db::{Checked, Db, SETTING_VERSION, View};
 use crate::error::{ReadError, WriteError};
 use crate::keys::Family;
 
@@ -29,45 +30,109 @@ pub(crate) struct Unpurged {
 }
 
 impl Db {
-    /// Begins the check of a segment. Returns whether its extents are known to be clean under `key`.
-    pub(crate) fn begin_check(&self, segment: &SegmentId, key: [u8; 16]) -> Result<bool, WriteError> {
+    /// Begins the check of a segment for `erasures`. Returns the result of earlier checks, which may be of other erasures.
+    pub(crate) fn begin_check(&self, segment: &SegmentId, erasures: &[DeletionId]) -> Result<Checked, WriteError> {
         // With the lock, no change of the segment is half done.
         let _changing = self.changing.lock();
-        self.marks.lock().checking = Some(*segment);
-        let known = self.mark(&checked_key(segment))?;
-        if known.as_ref().is_some_and(|known| *known != key) {
+        let (key, mut batch) = (key_of(erasures), WriteBatch::default());
+        if self.mark(&list_key(key))?.is_none() {
+            let value = [vec![SETTING_VERSION], bytes_of(erasures)].concat();
+            batch.put_cf(self.family(Family::Settings), list_key(key), value);
+            self.write_hint(batch)?;
+        }
+        let marked = self.checked(segment)?;
+        // A drop must not take the segment for clean while its check fails.
+        if let Some(outdated) = marked.clone().filter(|marked| marked.key != key) {
             let deleted = self.rocks.delete_cf(self.family(Family::Settings), checked_key(segment));
             deleted.map_err(|error| self.write_failed(error))?;
+            self.note_partly(segment, outdated);
         }
-        Ok(known.is_some_and(|known| known == key))
+        let mut marks = self.marks.lock();
+        marks.checking = Some((*segment, SeqSet::new()));
+        Ok(marked.or_else(|| marks.partly.get(segment).cloned()).unwrap_or_default())
     }
 
-    /// Notes that all extents of a segment are clean under `key`, unless they have changed since [`Db::begin_check`].
-    pub(crate) fn finish_check(&self, segment: &SegmentId, key: [u8; 16]) -> Result<(), WriteError> {
+    /// Notes that the `clean` extents among the `sealed` batches are checked, unless they have changed since [`Db::begin_check`].
+    pub(crate) fn finish_check(&self, segment: &SegmentId, clean: &Checked, sealed: &SeqSet) -> Result<(), WriteError> {
         let _changing = self.changing.lock();
+        let checking = self.marks.lock().checking.take();
+        let Some((_, changed)) = checking.filter(|(id, _)| id == segment && !clean.seqs.is_empty()) else {
+            return Ok(());
+        };
         // An older release would change extents and leave the mark.
-        if self.marks.lock().checking.take() != Some(*segment) || self.format.written() < DiskFormat::Six {
+        if !changed.is_empty() || clean.seqs != *sealed || self.format.written() < DiskFormat::Six {
+            self.note_partly(segment, Checked { key: clean.key, seqs: clean.seqs.difference(&changed) });
             return Ok(());
         }
-        // This needs no fsync, because a lost mark only repeats the check.
-        let mut options = rocksdb::WriteOptions::default();
-        options.set_no_slowdown(true);
-        let value = [&[SETTING_VERSION], &key[..]].concat();
-        if self.rocks.put_cf_opt(self.family(Family::Settings), checked_key(segment), value, &options).is_err() {
-            return self.check_background();
-        }
-        Ok(())
+        self.marks.lock().partly.remove(segment);
+        let mut batch = WriteBatch::default();
+        batch.put_cf(
+            self.family(Family::Settings),
+            checked_key(segment),
+            [&[SETTING_VERSION], &clean.key[..]].concat(),
+        );
+        self.write_hint(batch)
     }
 
     /// Prepares a write that adds or removes extents of a segment. Returns whether they were known to be clean. The caller
     /// must hold [`Db::changing`].
     pub(crate) fn forget_check(&self, segment: &SegmentId, batch: &mut WriteBatch) -> bool {
-        self.marks.lock().checking.take_if(|checking| checking == segment);
-        let known = self.mark(&checked_key(segment));
-        if known != Ok(None) {
+        self.forget_check_of(segment, &all_batches(), batch)
+    }
+
+    /// Like [`Db::forget_check`], for a write that changes only the batches `seqs`. Call it once for each segment.
+    pub(crate) fn forget_check_of(&self, segment: &SegmentId, seqs: &SeqSet, batch: &mut WriteBatch) -> bool {
+        if let Some((_, changed)) = self.marks.lock().checking.as_mut().filter(|(id, _)| id == segment) {
+            *changed = changed.union(seqs);
+        }
+        let marked = self.checked(segment);
+        if !matches!(marked, Ok(None)) {
             batch.delete_cf(self.family(Family::Settings), checked_key(segment));
         }
-        matches!(known, Ok(Some(_)))
+        let (marked, partly) = (marked.ok().flatten(), self.marks.lock().partly.remove(segment));
+        if let Some(known) = marked.as_ref().or(partly.as_ref()) {
+            self.note_partly(segment, Checked { key: known.key, seqs: known.seqs.difference(seqs) });
+        }
+        marked.is_some()
+    }
+
+    fn checked(&self, segment: &SegmentId) -> Result<Option<Checked>, ReadError> {
+        let key = self.mark(&checked_key(segment))?.and_then(|key| key.try_into().ok());
+        Ok(key.map(|key| Checked { key, seqs: all_batches() }))
+    }
+
+    fn note_partly(&self, segment: &SegmentId, checked: Checked) {
+        let partly = &mut self.marks.lock().partly;
+        if !checked.seqs.is_empty() {
+            partly.insert(*segment, checked);
+        }
+        if partly.len() > PARTLY_CHECKED_MAX {
+            partly.pop_first();
+        }
+    }
+
+    /// Returns the erasures with this hash in ascending order, or none if they are unknown.
+    pub(crate) fn erasures_of(&self, key: [u8; 16]) -> Vec<DeletionId> {
+        let bytes = self.mark(&list_key(key)).ok().flatten().unwrap_or_default();
+        let mut ids = Vec::from_iter(bytes.as_chunks().0.iter().map(|id| DeletionId::from_bytes(*id)));
+        ids.sort_unstable();
+        ids
+    }
+
+    /// Removes the lists of erasures to which no mark refers. Must not run during a check.
+    pub(crate) fn forget_unused_lists(&self) -> Result<(), WriteError> {
+        let (view, mut batch) = (self.view(), WriteBatch::default());
+        let mut used = BTreeSet::from_iter(self.marks.lock().partly.values().map(|checked| list_key(checked.key)));
+        for item in view.range(Family::Settings, CHECKED, &end_of(CHECKED)) {
+            used.extend(item?.1.last_chunk().copied().map(list_key));
+        }
+        for item in view.range(Family::Settings, LISTS, &end_of(LISTS)) {
+            let (key, _) = item?;
+            if !used.contains(&key[..]) {
+                batch.delete_cf(self.family(Family::Settings), key);
+            }
+        }
+        self.write_hint(batch)
     }
 
     /// Prepares a write that may leave erased records in files. The caller must hold [`Db::changing`].
@@ -126,11 +191,29 @@ impl Db {
         self.write(batch)
     }
 
-    fn mark(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
+    /// Returns the value of a mark.
+    pub(crate) fn mark(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
         let value = self.rocks.get_pinned_cf(self.family(Family::Settings), key);
         let value = value.map_err(|error| self.read_failed(Family::Settings, error))?;
         Ok(value.and_then(|value| value.strip_prefix(&[SETTING_VERSION]).map(<[u8]>::to_vec)))
     }
+}
+
+impl View<'_> {
+    /// Returns the hash of erasures whose records no extent of `segment` has in this view.
+    pub(crate) fn checked_for(&self, segment: &SegmentId) -> Option<[u8; 16]> {
+        self.value(Family::Settings, &checked_key(segment)).ok()??.strip_prefix(&[SETTING_VERSION])?.try_into().ok()
+    }
+}
+
+/// Returns the hash of some erasures.
+pub(crate) fn key_of(erasures: &[DeletionId]) -> [u8; 16] {
+    *blake3::hash(&bytes_of(erasures)).as_bytes().first_chunk().expect("a hash has 32 bytes")
+}
+
+/// Returns all batches that a segment can have.
+pub(crate) fn all_batches() -> SeqSet {
+    SeqSet::from_range(0..u32::MAX)
 }
 
 /// Returns the window with which a key begins.
@@ -140,6 +223,14 @@ pub(crate) fn window_of(key: &[u8]) -> Option<Window> {
 
 fn checked_key(segment: &SegmentId) -> Vec<u8> {
     [CHECKED, &segment.to_bytes()].concat()
+}
+
+fn list_key(key: [u8; 16]) -> Vec<u8> {
+    [LISTS, &key].concat()
+}
+
+fn bytes_of(erasures: &[DeletionId]) -> Vec<u8> {
+    erasures.iter().flat_map(|id| *id.as_bytes()).collect()
 }
 
 fn entry_of((id, windows): &Reach) -> Vec<u8> {
@@ -161,15 +252,19 @@ fn windows_of(purged: &[u8]) -> Vec<RangeInclusive<Window>> {
 }
 
 /// Returns a key after all that begin with `prefix`, which ends with a slash.
-fn end_of(prefix: &[u8]) -> Vec<u8> {
+pub(crate) fn end_of(prefix: &[u8]) -> Vec<u8> {
     [&prefix[..prefix.len() - 1], b"0"].concat()
 }
 
 const PREFIX: &[u8] = b"erased/";
 /// A segment follows. The value is the key under which its extents are clean.
 const CHECKED: &[u8] = b"erased/checked/";
+/// Such a key follows. The value has the ids of the erasures whose hash it is.
+const LISTS: &[u8] = b"erased/lists/";
 /// A window follows, whose files may have erased records. The value changes with each write.
 const RESIDUE: &[u8] = b"erased/residue/";
 /// The value has the first window, the last window and the id of each purged erasure.
 const PURGED: &[u8] = b"erased/purged";
 const ENTRY_BYTES: usize = 4 + 4 + 16;
+/// Maximum segments in [`Marks::partly`](crate::db::Marks::partly). The oldest are forgotten, and checked at the next start.
+const PARTLY_CHECKED_MAX: usize = 4096;

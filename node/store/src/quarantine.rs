@@ -138,7 +138,7 @@ impl Removal<'_> {
         }
         let db = self.view.db;
         limit_size(self.view, &mut self.batch)?;
-        db.forget_check(segment, &mut self.batch);
+        db.forget_check_of(segment, &self.taken, &mut self.batch);
         db.note_residue(segment.window, &mut self.batch);
         db.write_segment(segment, self.batch)?;
         db.retire(self.retired);

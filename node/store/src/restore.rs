@@ -220,7 +220,10 @@ impl Db {
             }
         }
         drop(view);
-        segments.iter().for_each(|segment| _ = self.forget_check(segment, &mut batch));
+        for same in extents.chunk_by(|one, other| one.id().segment == other.id().segment) {
+            let seqs = same.iter().fold(SeqSet::new(), |seqs, extent| seqs.union(&extent.id().seqs()));
+            self.forget_check_of(&same[0].id().segment, &seqs, &mut batch);
+        }
         Ok(self.write_segments(Change::Rewrite, segments.iter().copied(), &|| WriteBatch::from_data(batch.data()))?)
     }
 }

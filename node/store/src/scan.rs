@@ -104,6 +104,8 @@ pub struct ScanRequest<'a> {
     /// The scan may leave out the rows at other times than those of these footprints. With [`LineText::Lengths`], it may also
     /// leave out lengths and metadata.
     pub suspects: Option<&'a dyn Suspects>,
+    /// Whether the scan may return just the time of one row of each stream in a block. It must have no tests then.
+    pub needs_only_streams: bool,
     /// The deletions of the tenant. The scan leaves their records out.
     pub hiding: Option<&'a dyn Hiding>,
     /// Returns whether to end the scan. Its rows are incomplete then.
@@ -132,6 +134,7 @@ impl<'a> ScanRequest<'a> {
             counting: None,
             metadata_key: |metadata| if metadata.is_empty() { 0 } else { XxHash3_64::oneshot(metadata) },
             suspects: None,
+            needs_only_streams: false,
             hiding: None,
             is_cancelled: &|| false,
             bytes_max: u64::MAX,
@@ -178,7 +181,14 @@ pub(crate) fn scan(
 ) -> Result<ScanOutcome, ReadError> {
     let began = Instant::now();
     let filter = LineFilter::new(request.tests);
-    let planner = Planner { view, caches, request, filter: &filter, skipper: Skipper::new(request) };
+    let planner = Planner {
+        view,
+        caches,
+        request,
+        filter: &filter,
+        skipper: Skipper::new(request),
+        unerased: Default::default(),
+    };
     let reader = Reader::new(&planner);
     let mut scan = Scan { request, planner: &planner, reader, unordered, sink, findings: Findings::default() };
     let segments = ordered(request.segments, &request.range, request.newest_first);
@@ -254,7 +264,6 @@ impl Scan<'_> {
         let mut included = Vec::with_capacity(units.len());
         let pace = Pace::of_indexes(planner.view);
         in_order(pace, &Vec::from_iter(units.chunks(pace.chunk(SUM_UNITS))), &work, &mut |_, (flow, summed)| {
-            findings.details.blocks_counted += summed.findings.outcome.blocks_read;
             findings.add(summed.findings);
             included.extend(summed.includes);
             request.check(findings)?;
@@ -301,7 +310,8 @@ fn read_with_details(reader: &Reader<'_>, unit: &Unit) -> (Option<Read>, Finding
         Source::Block(chosen, _) => {
             let whole = read.iter().map(|read| &read.rows).filter(|rows| !rows.lines.is_empty());
             details.lines_rebuilt += whole.map(|rows| rows.len() as u64).sum::<u64>();
-            details.blocks_read += 1;
+            // The search for its deleted rows may have counted it already.
+            details.blocks_read = 1;
             details.blocks_without_index += u64::from(IndexSize::of(&chosen.listed.filed.header).is_none());
         }
         Source::Tail(..) | Source::Rebuilt(..) => details.unsealed_bytes += outcome.bytes_scanned,

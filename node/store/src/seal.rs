@@ -167,7 +167,7 @@ impl Change {
             return Err(SealError::Changed);
         }
         let replaced = self.remove(&view, &held, &mut batch)?;
-        db.forget_check(&self.id.segment, &mut batch);
+        db.forget_check_of(&self.id.segment, &self.id.seqs(), &mut batch);
         if !held.is_empty() && notes::has_erased(&sealed.header) {
             db.note_residue(self.id.segment.window, &mut batch);
         }

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use logmesh_protocol::condition::Condition;
 use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::record::{Labels, RecordRef, put_metadata};
 use logmesh_protocol::rows::{LinePattern, LineTest, Literal, Rows, StreamRows};
@@ -77,7 +78,10 @@ impl Eraser {
         let blanked = RESERVED_TENANTS.iter().map(|tenant| (*tenant, &self.blanked));
         removed.chain(blanked).filter(|(_, mask)| !mask.rules.is_empty()).any(|(tenant, mask)| {
             let (tests, time) = (Vec::from_iter(line_test(mask)), time_of(mask));
+            let conditions: Option<Vec<_>> = mask.rules.iter().map(|rule| rule.condition()).collect();
+            let condition = conditions.filter(|all| all.len() <= LITERALS_MAX).map(Condition::any);
             let request = ScanRequest {
+                condition: condition.as_ref(),
                 only: Some(&only),
                 matches: &|labels| mask.may_hide_within(labels, time),
                 tests: &tests,
@@ -112,5 +116,5 @@ fn time_of(mask: &Mask) -> TimeRange {
 
 /// The metadata of the audit trail that says who has asked, and with which result. No erasure changes it.
 const AUDITED: [&str; 5] = ["user", "token", "address", "event", "status"];
-/// Maximum texts that are looked up in the index. With more, all blocks of the matching streams are read.
+/// Maximum texts or conditions that are looked up in the index. With more, all blocks of the matching streams are read.
 const LITERALS_MAX: usize = 64;

@@ -1,12 +1,14 @@
 //! One deletion, compiled: which records it covers.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use logmesh_logql::{Expr, FieldLimit, LineOp, LinePattern, LogExpr, Predicate, Stage, StreamMatcher, parse};
+use logmesh_protocol::condition::Condition;
 use logmesh_protocol::deletion::{Deletion, DeletionId};
 use logmesh_protocol::record::{Labels, metadata_pairs};
 use logmesh_protocol::rows::{Rows, StreamRows};
 use logmesh_protocol::time::TimeRange;
+use logmesh_store::Probe;
 
 use super::quoted::Quoted;
 use super::secret::{Secret, Texts};
@@ -17,8 +19,11 @@ pub(super) struct Rule {
     /// The id of the deletion's erasure, whether or not that is ordered.
     pub(super) id: DeletionId,
     pub(super) time: TimeRange,
+    /// Whether the erasure changes the records instead of removing them, so that the rule may still cover them.
+    pub(super) only_blanks: bool,
     test: Test,
     limit: FieldLimit,
+    probe: OnceLock<Option<Probe>>,
 }
 
 #[derive(Debug)]
@@ -50,13 +55,27 @@ impl Rule {
             false => Test::Plain(Arc::new(read_query(&deletion.query)?)),
         };
         let limit = if deletion.query.ends_with(ALL_FIELDS) { FieldLimit::Unnamed } else { FieldLimit::Found };
-        Ok(Self { id: deletion.erasure().id(), time: deletion.range(), test, limit })
+        Ok(Self {
+            id: deletion.erasure().id(),
+            time: deletion.range(),
+            only_blanks: false,
+            test,
+            limit,
+            probe: OnceLock::new(),
+        })
     }
 
     /// Returns the rule for the quotes of the records that `rule` covers.
     pub(super) fn of_quotes(deletion: &Deletion, rule: Arc<Self>) -> Self {
         let test = rule.text().cloned().map_or_else(|| Test::Quotes(deletion.tenant.clone(), rule.clone()), Test::Text);
-        Self { id: rule.id, time: deletion.reach(), test, limit: rule.limit }
+        Self {
+            id: rule.id,
+            time: deletion.reach(),
+            only_blanks: rule.text().is_some(),
+            test,
+            limit: rule.limit,
+            probe: OnceLock::new(),
+        }
     }
 
     /// Returns the text, if the rule has one instead of a query.
@@ -80,6 +99,29 @@ impl Rule {
             Test::Secret(secret) => secret.has_stages(),
             Test::Text(_) | Test::Quotes(..) => true,
         }
+    }
+
+    /// Returns a condition that all covered records meet, or `None` while the rule has only the hash of a text.
+    pub(super) fn condition(&self) -> Option<Condition> {
+        let mut log = match &self.test {
+            Test::Plain(compiled) => compiled.log.clone(),
+            Test::Secret(secret) => secret.with_all_stages()?.log.clone(),
+            Test::Text(_) | Test::Quotes(..) => return None,
+        };
+        // Conditions describe the parsers of queries.
+        if self.limit == FieldLimit::Found {
+            let is_filter = |stage: &&Stage| matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(_));
+            log.stages.truncate(log.stages.iter().take_while(is_filter).count());
+        }
+        Some(log.condition())
+    }
+
+    /// Returns the condition for indexes, or `None` if they cannot exclude a block.
+    pub(super) fn probe(&self) -> Option<&Probe> {
+        if self.probe.get().is_none() {
+            _ = self.probe.set(Probe::new(&self.condition()?));
+        }
+        self.probe.get()?.as_ref()
     }
 
     /// Returns texts of which each covered line has one, if there are such.

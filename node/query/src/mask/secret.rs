@@ -75,6 +75,11 @@ impl Secret {
         !self.template.stages.is_empty()
     }
 
+    /// Returns the query if all texts of its stages are recovered.
+    pub(super) fn with_all_stages(&self) -> Option<Arc<Compiled>> {
+        self.missing().all(|text| !text.place.is_stage).then(|| self.compiled())
+    }
+
     /// Returns a query that treats labels with these values as the secret one does.
     pub(super) fn for_values<'a>(&self, values: impl Iterator<Item = &'a str>) -> Arc<Compiled> {
         for value in values {

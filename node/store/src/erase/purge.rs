@@ -25,6 +25,9 @@ use crate::seal::{Priority, seal};
 /// Removes the bytes of everything that was rewritten or dropped in the windows of these erasures, unless that is done.
 pub(crate) fn purge(db: &Db, erasures: &[Reach]) -> Result<(), PurgeError> {
     let unpurged = db.begin_purge(erasures)?;
+    if unpurged.has_new {
+        db.forget_unused_lists()?;
+    }
     if !unpurged.windows.is_empty() {
         Purge { db, windows: &unpurged.windows }.run(unpurged.has_new)?;
     }

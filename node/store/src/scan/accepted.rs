@@ -68,7 +68,14 @@ pub type AcceptedSink<'a> = dyn FnMut(Rows, &[Option<Timestamp>], usize) -> Cont
 /// Divides all batches of the requested segments into portions.
 pub(crate) fn portions(view: &View<'_>, caches: &ScanCaches, request: &ScanRequest<'_>) -> (Vec<Portion>, ScanOutcome) {
     let (filter, mut portions, mut findings) = (LineFilter::new(&[]), Vec::new(), Findings::default());
-    let planner = Planner { view, caches, request, filter: &filter, skipper: Skipper::new(request) };
+    let planner = Planner {
+        view,
+        caches,
+        request,
+        filter: &filter,
+        skipper: Skipper::new(request),
+        unerased: Default::default(),
+    };
     let reader = Reader::new(&planner);
     for segment in ordered(request.segments, &request.range, false) {
         let (held, units) = plan(&planner, &segment, &SeqSet::from_range(0..u32::MAX), &mut findings);
@@ -97,7 +104,14 @@ pub(crate) fn scan_accepted(
     sink: &mut AcceptedSink<'_>,
 ) -> Page {
     let (request, filter) = (&ScanRequest { counting: None, ..request.clone() }, LineFilter::new(request.tests));
-    let planner = Planner { view, caches, request, filter: &filter, skipper: Skipper::new(request) };
+    let planner = Planner {
+        view,
+        caches,
+        request,
+        filter: &filter,
+        skipper: Skipper::new(request),
+        unerased: Default::default(),
+    };
     let (reader, earlier) = (Reader::new(&planner), &wanted.marks);
     let (findings, unread, marks, order, is_full) = Default::default();
     let mut scan = Scan { view, request, reader, sink, earlier, findings, unread, marks, order, is_full };

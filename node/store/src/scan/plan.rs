@@ -15,6 +15,7 @@ use crate::catalog::{ByStream, Contents, Listed, Times, address};
 use crate::db::View;
 use crate::header::BlockEntry;
 use crate::scan::filter::LineFilter;
+use crate::scan::hidden::Unerased;
 use crate::scan::in_order::{Pace, in_order};
 use crate::scan::outcome::Findings;
 use crate::scan::skip::{Skipper, Verdict};
@@ -27,6 +28,7 @@ pub(crate) struct Planner<'a> {
     pub(crate) request: &'a ScanRequest<'a>,
     pub(crate) filter: &'a LineFilter<'a>,
     pub(crate) skipper: Skipper,
+    pub(crate) unerased: Unerased,
 }
 
 /// The plan for some segments.

@@ -23,14 +23,14 @@ use crate::scan::repeats::{Keys, Read};
 use crate::scan::search::Search;
 use crate::scan::select::{Stretch, select, within};
 use crate::scan::sieve::Sieve;
-use crate::scan::{ScanCaches, ScanDetails, ScanRequest, old};
+use crate::scan::{ScanDetails, ScanRequest, old};
 use crate::sort_rows::Row;
 use crate::tail_run::{TailEntry, TailRun, TenantRun};
 
 /// Reads the units of a scan. Threads can share it.
 pub(crate) struct Reader<'a> {
     view: &'a View<'a>,
-    caches: &'a ScanCaches,
+    planner: &'a Planner<'a>,
     request: &'a ScanRequest<'a>,
     filter: &'a LineFilter<'a>,
     streams: Streams<'a>,
@@ -40,10 +40,10 @@ pub(crate) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(crate) fn new(planner: &Planner<'a>) -> Self {
-        let Planner { view, caches, request, filter, .. } = *planner;
+    pub(crate) fn new(planner: &'a Planner<'a>) -> Self {
+        let Planner { view, request, filter, .. } = *planner;
         let streams = Streams { matches: request.matches, known: Mutex::default() };
-        Self { view, caches, request, filter, streams, keys: Keys::new(), examined: Mutex::default() }
+        Self { view, planner, request, filter, streams, keys: Keys::new(), examined: Mutex::default() }
     }
 
     /// Reads a unit. Returns no rows if none matches or none can be read.
@@ -102,7 +102,7 @@ impl<'a> Reader<'a> {
         let needs_keys = self.request.counting.is_some() && entry.spans.is_none();
         let with_text = ScanRequest { lines: LineText::Lines, counting: None, ..self.request.clone() };
         let request = if needs_keys { &with_text } else { self.request };
-        let hidden = self.caches.hidden.find(self.view, self.request, (&chosen.listed, at))?;
+        let hidden = self.planner.hidden((&chosen.listed, at), details)?;
         let read = Search { request, hidden: hidden.as_deref(), ..search }.read(
             &part,
             &self.keys,

@@ -35,7 +35,8 @@ impl Search<'_> {
     /// Returns the rows of a block that pass the filter, or `None` if there are none. Adds the number of tested lines to
     /// `tested`.
     pub(crate) fn read(&self, part: &StoredPart<'_>, keys: &Keys, tested: &mut u64) -> Result<Option<Read>, ReadError> {
-        let read = match self.combining().and_then(|counting| self.totals(counting)) {
+        let listed = self.request.needs_only_streams.then(|| self.one_of_each()).flatten();
+        let read = match listed.or_else(|| self.totals(self.combining()?)) {
             Some(rows) => {
                 *tested += rows.counts.iter().map(|count| u64::from(*count)).sum::<u64>();
                 Ok(Read { rows, ..Read::default() })

@@ -79,7 +79,8 @@ impl<'a> Sums<'a> {
         if !search.are_streams_alike(counting) || !search.has_exact_counts() || search.needs_levels(counting)? {
             return None;
         }
-        let hidden = planner.caches.hidden.find(planner.view, request, (&chosen.listed, *at)).ok()?;
+        let read_before = self.findings.details.blocks_read;
+        let hidden = planner.hidden((&chosen.listed, *at), &mut self.findings.details).ok()?;
         let sizes = Search { hidden: hidden.as_deref(), ..search }.stream_sizes();
         if let Some(values) = &mut self.values {
             values.read_block(planner, (&chosen.listed, *at), &sizes)?;
@@ -92,6 +93,7 @@ impl<'a> Sums<'a> {
             groups[stream] = Some(self.add_group(counting, Group { labels, time, count }, until));
         }
         self.values.iter_mut().for_each(|values| values.add_block(&groups));
+        self.findings.details.blocks_counted += u64::from(self.findings.details.blocks_read == read_before);
         self.findings.outcome.blocks_read += 1;
         self.findings.outcome.bytes_scanned += u64::from(entry.lines_bytes);
         Some(())

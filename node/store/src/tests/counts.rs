@@ -1,8 +1,10 @@
 //! Tests that counts come from headers although blocks overlap or have deleted rows, and that they stay exact.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use logmesh_base::id::DeletionId;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Counting, LineText, Rows};
 use logmesh_base::segment::ExtentId;
@@ -12,7 +14,7 @@ use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 
 use super::world::{ALWAYS, BatchRows, World, at, segment};
 use crate::damage::{Target, flip};
-use crate::{Hiding, Needed, ScanDetails, ScanRequest, Scanned};
+use crate::{Hiding, Needed, Probe, ScanDetails, ScanRequest, Scanned};
 
 /// A query that counts all entries.
 struct Total;
@@ -39,6 +41,14 @@ impl Counting for Total {
 struct Ending(u8);
 
 impl Hiding for Ending {
+    fn without(&self, _erased: &[DeletionId]) -> Arc<dyn Hiding> {
+        Arc::new(Self(self.0))
+    }
+
+    fn may_hide_in(&self, _: &[Arc<Labels>], _: (Timestamp, Timestamp), _: &dyn Fn(&Probe) -> bool) -> bool {
+        true
+    }
+
     fn version(&self, _first: Timestamp, _last: Timestamp) -> Option<u64> {
         Some(self.0.into())
     }

@@ -128,9 +128,9 @@ fn filled() -> World {
 /// Erases the lines that contain `word`, and returns the damaged batches.
 fn erase(world: &World, word: &str) -> SeqSet {
     let covers = |line: &[u8]| str::from_utf8(line).unwrap().contains(word).then(|| id_of(word));
-    let key = *id_of(word).as_bytes();
+    let ids = &[id_of(word)];
     let erasure =
-        Erasure { key, may_cover: &|_| true, covers: &|_, _, record| covers(record.line), blanks: &|_, _| None };
+        Erasure { ids, may_cover: &|_, _| true, covers: &|_, _, record| covers(record.line), blanks: &|_, _| None };
     world.store.erase(&segment(0), &SeqSet::from_range(0..100), &erasure).unwrap().damaged
 }
 

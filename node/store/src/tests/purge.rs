@@ -173,10 +173,10 @@ fn erase_all(world: &World) {
 
 /// Erases the marked lines of a segment, and counts the extents that the store asks about.
 fn erase(world: &World, part: u32, reads: &Cell<u32>) -> Erased {
-    let may_cover = |_: &SeqSet| reads.replace(reads.get() + 1) < u32::MAX;
+    let may_cover = |_: &SeqSet, _: &[DeletionId]| reads.replace(reads.get() + 1) < u32::MAX;
     let covers =
         |_: &str, _: &[u8], record: &RecordRef<'_>| str::from_utf8(record.line).unwrap().contains(MARKER).then(id);
-    let erasure = Erasure { key: [1; 16], may_cover: &may_cover, covers: &covers, blanks: &|_, _| None };
+    let erasure = Erasure { ids: &[id()], may_cover: &may_cover, covers: &covers, blanks: &|_, _| None };
     world.store.erase(&segment(part), &SeqSet::from_range(0..100), &erasure).unwrap()
 }
 
