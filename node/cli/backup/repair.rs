@@ -77,10 +77,9 @@ pub(super) fn repair(
         }
     }
     let marked = if broken.is_empty() && contents.marked.is_empty() { None } else { Some(site.contents()?.marked) };
-    let is_settled = |name: &&String| {
-        let is_new = || new.objects.iter().any(|entry| entry.name.to_string() == **name);
-        !needed.contains(*name) && (broken.contains(*name) || is_new())
-    };
+    let names = BTreeSet::from_iter(new.objects.iter().map(|entry| entry.name));
+    let is_new = |name: &str| Name::parse(name).is_some_and(|name| names.contains(&name));
+    let is_settled = |name: &&String| !needed.contains(*name) && (broken.contains(*name) || is_new(name));
     Ok(marked.iter().flatten().filter(is_settled).try_for_each(|name| site.unmark(name))?)
 }
 
@@ -116,8 +115,10 @@ fn repair_one(
     Ok(needed)
 }
 
-/// Returns objects of `new` that have all batches of `entry`.
+/// Returns objects of `new` that have all batches of `entry`. Its objects must be in the order of their hours.
 fn replacements<'a>(entry: &Entry, new: &'a Manifest) -> Option<Vec<&'a Entry>> {
-    let others: Vec<_> = new.objects.iter().filter(|other| other.batches.overlaps(&entry.batches)).collect();
+    let later = &new.objects[new.objects.partition_point(|other| other.name.window < entry.name.window)..];
+    let of_hour = later.iter().take_while(|other| other.name.window == entry.name.window);
+    let others: Vec<_> = of_hour.filter(|other| other.batches.overlaps(&entry.batches)).collect();
     entry.batches.without(&batches_of(others.iter().copied())).is_empty().then_some(others)
 }

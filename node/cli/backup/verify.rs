@@ -1,6 +1,6 @@
 //! `logmesh backup verify`: reads every file of a location, and checks its hashes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use logmesh::snapshot::Snapshot;
 use logmesh_protocol::archive::{ID_KEY, is_same_archive};
@@ -23,7 +23,9 @@ pub(super) fn run(site: &Site, is_quiet: bool) -> Result<Exit, Failure> {
     let (mut faults, state) = check_lists(site, &contents)?;
     faults.iter().for_each(|fault| progress.warn(&site.show(fault)));
     progress.expect(contents.objects.values().map(|listed| listed.bytes).sum());
-    let unnamed: Vec<_> = contents.objects.iter().filter(|(_, it)| faults.iter().all(|f| f.name != it.name)).collect();
+    let names_of = |faults: &[Fault]| BTreeSet::from_iter(faults.iter().map(|fault| fault.name.clone()));
+    let named = names_of(&faults);
+    let unnamed: Vec<_> = contents.objects.iter().filter(|(_, it)| !named.contains(&it.name)).collect();
     let (found, intact) = (Mutex::new(&mut faults), Mutex::new(Vec::new()));
     in_parallel(unnamed, |(name, listed)| {
         match check_object(site, &contents, name)? {
@@ -44,7 +46,7 @@ pub(super) fn run(site: &Site, is_quiet: bool) -> Result<Exit, Failure> {
         }
     }
     // An operator may have copied a file back. In a location that cannot be written, its mark does no harm.
-    for name in contents.marked.iter().filter(|name| faults.iter().all(|fault| fault.name != **name)) {
+    for name in contents.marked.difference(&names_of(&faults)) {
         let _ = site.unmark(name);
     }
     let marker = check_marker(site, &contents, &state);

@@ -21,6 +21,7 @@ use super::objects::{Found, Objects, StepError, add_batches};
 use crate::snapshot::{self, Snapshot, Stamp};
 
 /// One step of an erasure.
+#[derive(Clone)]
 pub(crate) struct Erasure {
     /// The windows to look at.
     pub(crate) windows: RangeInclusive<Window>,
@@ -91,15 +92,16 @@ pub(crate) async fn erase(
 
 /// Replaces all intact objects that have covered records, however long it takes.
 pub(crate) async fn erase_intact(objects: Objects<'_>, catalog: &Catalog, erasure: &Erasure) -> Result<(), StepError> {
-    let (clean, expected) = (&mut Clean::new(), BTreeMap::new());
-    let mut pass = Pass { objects, erasure, clean, expected, replaced: Vec::new(), damaged: None };
-    let mut searched = None;
-    while pass.run(catalog).await?.is_some() {
-        if searched.replace(pass.clean.len()) == searched {
+    let (mut rest, clean, mut reached) = (erasure.clone(), &mut Clean::new(), None);
+    loop {
+        let mut pass =
+            Pass { objects, erasure: &rest, clean, expected: BTreeMap::new(), replaced: Vec::new(), damaged: None };
+        let Some(next) = pass.run(catalog).await? else { return Ok(()) };
+        if reached.replace((next, clean.len())) == reached {
             return Err(StepError::Other("the bucket lists an object that it does not return".to_owned()));
         }
+        rest.windows = next..=*erasure.windows.end();
     }
-    Ok(())
 }
 
 /// The progress of one step of an erasure.

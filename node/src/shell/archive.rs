@@ -14,7 +14,7 @@ use logmesh_protocol::segment::Window;
 use logmesh_query::archive::{Archive, ArchiveError};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::jobs;
-use logmesh_store::object::{ExtentCopy, Object, Summary};
+use logmesh_store::object::{ExtentCopy, Object};
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -191,8 +191,9 @@ impl Performer<'_> {
 fn erasure(app: &App, windows: RangeInclusive<Window>, rows: &[Deletion]) -> Result<Erasure, StepError> {
     let ids: Vec<_> = rows.iter().map(Deletion::id).collect();
     let eraser = app.deleted.borrow().masks.eraser(&ids).map_err(StepError::Other)?;
+    let store = app.store.clone();
     let rewrite = move |object: &Object| {
-        let may_cover = |it: &Summary| it.tenants.iter().any(|tenant| eraser.may_cover(tenant, it.first, it.last));
+        let may_cover = |extent: &ExtentCopy| eraser.finds_in(&store, extent);
         object.erase(&may_cover, &|tenant, labels, record| eraser.covers(tenant, labels, record), &|tenant, record| {
             eraser.blanks(tenant, record)
         })
@@ -217,14 +218,12 @@ async fn erasures_within(app: &App, window: Window) -> Result<Vec<Deletion>, Ste
 fn erase_extents(app: &App, rows: &[Deletion]) -> Result<Box<Erase>, StepError> {
     let ids: Vec<_> = rows.iter().map(Deletion::id).collect();
     let eraser = app.deleted.borrow().masks.eraser(&ids).map_err(StepError::Other)?;
-    Ok(Box::new(move |extent: &ExtentCopy| {
-        let may_cover = |it: Summary| it.tenants.iter().any(|tenant| eraser.may_cover(tenant, it.first, it.last));
-        match !ids.is_empty() && may_cover(extent.summary()?) {
-            true => extent.erase(&|tenant, labels, record| eraser.covers(tenant, labels, record), &|tenant, record| {
-                eraser.blanks(tenant, record)
-            }),
-            false => Ok(None),
-        }
+    let store = app.store.clone();
+    Ok(Box::new(move |extent: &ExtentCopy| match !ids.is_empty() && eraser.finds_in(&store, extent) {
+        true => extent.erase(&|tenant, labels, record| eraser.covers(tenant, labels, record), &|tenant, record| {
+            eraser.blanks(tenant, record)
+        }),
+        false => Ok(None),
     }))
 }
 

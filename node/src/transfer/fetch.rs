@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use futures::future::join_all;
 use futures::stream::{self, Stream, StreamExt};
 use logmesh_api::transfer::{Head, OBJECT_BYTES, Wanted, framed};
 use logmesh_protocol::id::NodeId;
@@ -20,7 +21,8 @@ pub(crate) fn extents(app: SharedApp, bytes_max: u64, mut wanted: Vec<Wanted>) -
     // The last source is asked first.
     wanted.iter_mut().for_each(|wanted| wanted.sources.sort_by_key(|node| *node == app.node));
     let bytes_max = bytes_max.min(OBJECT_BYTES);
-    let fetch = Fetch { app, bytes_max, wanted: wanted.into(), failed: BTreeSet::new(), bytes: 0, extents: 0 };
+    let fetch =
+        Fetch { app, bytes_max, wanted: wanted.into(), failed: BTreeSet::new(), bytes: 0, extents: 0, width: 1 };
     let pieces = stream::unfold(fetch, |mut fetch| async move { Some((stream::iter(fetch.next().await?), fetch)) });
     pieces.flatten().chain(stream::iter([framed(&Head::End).into()]))
 }
@@ -51,24 +53,36 @@ struct Fetch {
     /// The size and the number of the extents so far.
     bytes: u64,
     extents: usize,
+    /// The number of segments that are read at the same time. It grows while they are small.
+    width: usize,
 }
 
 impl Fetch {
-    /// Asks one node. Returns the next pieces of the answer, or `None` at its end.
+    /// Asks one node for each of the next segments. Returns the next pieces of the answer, or `None` at its end.
     async fn next(&mut self) -> Option<Vec<Bytes>> {
-        let Wanted { segment, seqs, sources } = self.wanted.front_mut()?;
-        if self.bytes >= self.bytes_max || self.extents >= EXTENTS_MAX / 2 {
+        if self.wanted.is_empty() || self.bytes >= self.bytes_max || self.extents >= EXTENTS_MAX / 2 {
             return None;
         }
-        sources.retain(|node| !self.failed.contains(node));
-        let Some(node) = sources.last().copied().filter(|_| !seqs.is_empty()) else {
-            self.wanted.pop_front();
-            return Some(Vec::new());
-        };
-        let read = match node == self.app.node {
-            true => read_here(&self.app, *segment, seqs.clone()).await,
-            false => peers::read(&self.app, node, *segment, seqs.clone()).await,
-        };
+        let mut asked = Vec::new();
+        while asked.len() < self.width
+            && let Some(mut wanted) = self.wanted.pop_front()
+        {
+            wanted.sources.retain(|node| !self.failed.contains(node));
+            asked.extend(wanted.sources.last().copied().filter(|_| !wanted.seqs.is_empty()).map(|node| (node, wanted)));
+        }
+        let reads = asked.iter().map(|(node, wanted)| read_from(&self.app, *node, wanted));
+        let (reads, before, mut pieces) = (join_all(Vec::from_iter(reads)).await, self.bytes, Vec::new());
+        for ((node, wanted), read) in asked.iter_mut().zip(reads) {
+            pieces.extend(self.take(*node, wanted, read));
+        }
+        asked.into_iter().rev().for_each(|(_, wanted)| self.wanted.push_front(wanted));
+        self.width = if self.bytes - before < READ_BYTES { WIDTH_MAX.min(2 * self.width) } else { 1 };
+        Some(pieces)
+    }
+
+    /// Notes what a node has sent, and returns it as pieces of the answer.
+    fn take(&mut self, node: NodeId, wanted: &mut Wanted, read: Result<Vec<ExtentCopy>, String>) -> Vec<Bytes> {
+        let Wanted { seqs, sources, .. } = wanted;
         let (mut pieces, before) = (Vec::new(), seqs.len());
         match read {
             Ok(extents) => {
@@ -87,9 +101,18 @@ impl Fetch {
         if seqs.len() == before {
             sources.pop();
         }
-        Some(pieces)
+        pieces
+    }
+}
+
+async fn read_from(app: &App, node: NodeId, wanted: &Wanted) -> Result<Vec<ExtentCopy>, String> {
+    match node == app.node {
+        true => read_here(app, wanted.segment, wanted.seqs.clone()).await,
+        false => peers::read(app, node, wanted.segment, wanted.seqs.clone()).await,
     }
 }
 
 /// The size at which a read ends. Small, so that the bytes are still in the cache of the CPU when they are sent.
 const READ_BYTES: u64 = 1 << 20;
+/// Maximum segments that one answer reads at the same time, so that tiny ones do not take a round trip each.
+const WIDTH_MAX: usize = 8;

@@ -18,12 +18,18 @@ use crate::extent::{Filed, decoder};
 use crate::header::{Header, Outline};
 use crate::keys::{Home, Place};
 use crate::ledger::decode_entries;
-use crate::object::Entry;
+use crate::object::{Builder, Entry, ExtentCopy, Object, ObjectError};
 
 /// Reads ranges of objects. Several threads call it at the same time.
 pub trait ObjectReader: Send + Sync {
     /// Returns a range of the object with this number, or `None` if it cannot be read now. Blocks until then.
     fn read(&self, object: u32, range: Range<u64>) -> Option<Bytes>;
+}
+
+impl ObjectReader for Object {
+    fn read(&self, _object: u32, range: Range<u64>) -> Option<Bytes> {
+        self.bytes().get(range.start as usize..range.end as usize).map(|part| self.bytes().slice_ref(part))
+    }
 }
 
 /// Batches of an extent in an object.
@@ -51,6 +57,16 @@ impl Foreign {
         extents.into_iter().for_each(|located| segments.entry(located.entry.id.segment).or_default().push(located));
         segments.values_mut().for_each(|extents| extents.sort_by_key(|it| (it.object, it.entry.header.start)));
         Self { reader, segments }
+    }
+
+    /// Returns a source with one extent in memory.
+    pub fn of_extent(extent: &ExtentCopy) -> Result<Self, ObjectError> {
+        let mut builder = Builder::new();
+        builder.add(extent)?;
+        let object = builder.finish().ok_or(ObjectError::Damaged)?;
+        let located = |entry: &Entry| Located { object: 0, entry: entry.clone(), seqs: entry.id.seqs() };
+        let extents = Vec::from_iter(object.footer().entries().iter().map(located));
+        Ok(Self::new(Box::new(object), extents))
     }
 
     /// Returns the segments of the extents.

@@ -88,14 +88,14 @@ impl Object {
     /// every extent for which `may_cover` holds, one at a time.
     pub fn erase(
         &self,
-        may_cover: &dyn Fn(&Summary) -> bool,
+        may_cover: &dyn Fn(&ExtentCopy) -> bool,
         covers: &Covers<'_>,
         blanks: &Blanks<'_>,
     ) -> Result<Option<Self>, ObjectError> {
         let mut erased = Vec::new();
         for extent in self.extents() {
             let extent = extent?;
-            erased.push(if may_cover(&extent.summary()?) { extent.erase(covers, blanks)? } else { None });
+            erased.push(if may_cover(&extent) { extent.erase(covers, blanks)? } else { None });
         }
         if erased.iter().all(Option::is_none) {
             return Ok(None);

@@ -13,7 +13,8 @@ use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::recorder::{AUDIT_TENANT, RESERVED_TENANTS};
-use logmesh_store::{Blanked, Hiding, ScanRequest, Store};
+use logmesh_store::object::ExtentCopy;
+use logmesh_store::{Blanked, Foreign, Hiding, ScanRequest, Store};
 
 use super::Mask;
 
@@ -28,7 +29,7 @@ pub struct Eraser {
 
 impl Eraser {
     /// Returns whether any records of a tenant from `first` to `last` may be covered.
-    pub fn may_cover(&self, tenant: &str, first: Timestamp, last: Timestamp) -> bool {
+    fn may_cover(&self, tenant: &str, first: Timestamp, last: Timestamp) -> bool {
         let blanked = RESERVED_TENANTS.contains(&tenant).then_some(&self.blanked);
         self.removed.get(tenant).into_iter().chain(blanked).any(|mask| mask.version(first, last).is_some())
     }
@@ -69,6 +70,14 @@ impl Eraser {
         let mut blanked = Blanked { by: by?, metadata: Vec::new(), line };
         pairs.iter().for_each(|(name, value)| put_metadata(&mut blanked.metadata, name, value));
         Some(blanked)
+    }
+
+    /// Like [`Eraser::finds`], for an extent in memory.
+    pub fn finds_in(&self, store: &Store, extent: &ExtentCopy) -> bool {
+        let Ok(summary) = extent.summary() else { return true };
+        let finds = |foreign| self.finds(&store.scanning(foreign), &extent.id.segment, &extent.id.seqs());
+        summary.tenants.iter().any(|tenant| self.may_cover(tenant, summary.first, summary.last))
+            && Foreign::of_extent(extent).map_or(true, finds)
     }
 
     /// Returns whether these batches may have covered records. Like a query, reads only the blocks that can have them.
