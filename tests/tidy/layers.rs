@@ -125,7 +125,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("database", "format readers foreign db files held tail pieces read_extents index contents marks drop"),
     (
         "operations",
-        "summaries frames verify quarantine commit writer seal adopt idle merge reclaim pack vital salvage rebuild_ledger recover
+        "summaries frames verify quarantine commit writer seal adopt idle merge sweep reclaim pack vital salvage rebuild_ledger recover
          open erase scan",
     ),
     ("interface", "store tenants gather restore damage"),

@@ -2,7 +2,7 @@
 //!
 //! The last reader of a dropped extent deletes its file, so this module also tells which files are still in use.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Range, RangeInclusive};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::extent::{BlockFormat, place_of};
 use crate::footprints::Summaries;
 use crate::foreign::Foreign;
 use crate::format::Format;
-use crate::keys::{Contents, EXTENT_KEY_BYTES, Family, Home, LedgerKey, Pack, Place, extent_key, in_pack, summary_key};
+use crate::keys::{Contents, EXTENT_KEY_BYTES, Family, LedgerKey, Pack, Place, extent_key, in_pack, summary_key};
 use crate::known_extents::{Change, KnownExtents};
 use crate::old;
 use crate::options::WRITE_BUFFERS;
@@ -64,8 +64,8 @@ pub(crate) struct Db {
     /// The next result of `next_generation`. Starts with the current time, so that the numbers keep growing after a
     /// restart.
     pub(crate) generation: AtomicU64,
-    /// Locked while files are merged.
-    pub(crate) newest_files: Mutex<NewestFiles>,
+    /// Locked while files are merged or swept.
+    pub(crate) packing: Mutex<Packing>,
     pub(crate) waste: Mutex<Waste>,
     /// Bytes written and sealed until the last call of [`Db::shrink_if_idle`].
     pub(crate) bytes_at_last_shrink: AtomicU64,
@@ -81,26 +81,38 @@ pub(crate) struct Db {
     pub(crate) marks: Mutex<Marks>,
 }
 
-/// The highest number of a file in each window and class, and when [`Db::pack`] first saw it.
-pub(crate) type NewestFiles = BTreeMap<(Window, Class), (u64, Instant)>;
+/// What [`Db::pack`] remembers between two calls.
+#[derive(Default)]
+pub(crate) struct Packing {
+    /// The files of [`Family::Blocks`] by their numbers, with their classes.
+    pub(crate) files: BTreeMap<u64, (BlockFile, Class)>,
+    /// RocksDB's version of the family when they were listed.
+    pub(crate) version: Option<u64>,
+    /// The files with lower numbers are swept. `None` until it is read.
+    pub(crate) swept: Option<u64>,
+    /// The highest number of a small file in each window and class, and when it was first seen.
+    pub(crate) newest: BTreeMap<(Window, Class), (u64, Instant)>,
+}
 
-/// The files that may contain dropped extents.
+/// A file of [`Family::Blocks`] or an extent of [`Family::SmallBlocks`], and its size.
+pub(crate) type BlockFile = (Contents, u64);
+
+/// The data that may be worth a copy, a flush or a compaction.
 #[derive(Default)]
 pub(crate) struct Waste {
-    /// The packs by their numbers. A pack without an entry has not been measured since the start.
-    pub(crate) packs: BTreeMap<u64, PackState>,
+    /// The numbers of the files that have lost extents and are not measured yet, with the time of the last loss.
+    pub(crate) files: BTreeMap<u64, Instant>,
+    /// New extents in [`Family::SmallBlocks`] of other classes than the default one.
+    pub(crate) classed: VecDeque<BlockFile>,
     /// Bytes of the extents that were dropped from [`Family::SmallBlocks`] since its last compaction here.
     pub(crate) small_bytes: u64,
     /// Bytes of the batches that were dropped from [`Family::Tail`] since its last compaction here.
     pub(crate) tail_bytes: u64,
-}
-
-#[derive(Clone, Copy)]
-pub(crate) enum PackState {
-    /// The pack has lost no extent since it was measured.
-    Measured,
-    /// The pack lost an extent at this time.
-    Changed(Instant),
+    /// The number of deleted ranges of keys since the last flush here, and the size of their headers and small extents.
+    pub(crate) unflushed_ranges: usize,
+    pub(crate) unflushed_bytes: u64,
+    /// [`Stats::wal_bytes`] at the last flush of all families.
+    pub(crate) logged_at_flush: u64,
 }
 
 /// The part of the [marks of erasures](crate::marks) that is in memory.
@@ -164,6 +176,12 @@ impl Db {
     /// Writes `batch` atomically and durably.
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), WriteError> {
         self.write_built(&|| WriteBatch::from_data(batch.data()))
+    }
+
+    /// Like [`Db::write`], but also writes if `batch` is empty.
+    pub(crate) fn write_anyway(&self, mut batch: WriteBatch) -> Result<(), WriteError> {
+        batch.delete_cf(self.family(Family::Settings), "check");
+        self.write(batch)
     }
 
     /// Writes a batch whose loss only repeats work. Needs no fsync, and gives up if RocksDB has stopped writes.
@@ -246,29 +264,19 @@ impl Db {
         if self.background_errors.swap(errors, Ordering::Relaxed) == errors {
             return Ok(());
         }
-        let mut batch = WriteBatch::default();
-        batch.delete_cf(self.family(Family::Settings), "check");
-        self.write(batch)
+        self.write_anyway(WriteBatch::default())
     }
 
     /// Deletes the files of `extents` as soon as no reader uses them. New readers must no longer be able to see the
     /// extents.
     pub(crate) fn retire(&self, extents: impl IntoIterator<Item = Place>) {
-        let unseen = self.readers.retire(extents);
-        self.delete_files(&unseen);
+        self.delete_files(&self.readers.retire(extents.into_iter().map(Contents::of)));
     }
 
-    /// Deletes the files at `places`, except packs with other extents that are still in use.
-    pub(crate) fn delete_files(&self, places: &[Place]) {
-        let (packed, own): (Vec<Place>, Vec<Place>) = places.iter().partition(|place| place.home == Home::Pack);
-        own.iter().for_each(|place| self.delete_file(&place.bounds()));
-        let packs: BTreeMap<u64, Pack> = packed.iter().map(|place| (place.generation, Pack::of(place))).collect();
-        for pack in packs.into_values() {
-            match self.is_used(&Contents::Pack(pack)) {
-                true => self.note_dropped_from(pack),
-                false => self.delete_file(&pack.bounds()),
-            }
-        }
+    /// Deletes these files, except packs with other extents that are still in use.
+    pub(crate) fn delete_files(&self, files: &[Contents]) {
+        let unused = files.iter().filter(|file| matches!(file, Contents::Extent(_)) || !self.is_used(file));
+        unused.for_each(|file| self.delete_file(&file.bounds()));
     }
 
     /// Returns whether a file contains an extent that is in use. If this cannot be read, returns true.
@@ -281,15 +289,10 @@ impl Db {
         is_used.unwrap_or(true)
     }
 
-    /// Records that `pack` has lost an extent, and still has others.
-    pub(crate) fn note_dropped_from(&self, pack: Pack) {
-        self.waste.lock().packs.insert(pack.number, PackState::Changed(Instant::now()));
-    }
-
     /// Deletes the file of [`Family::Blocks`] with these keys.
     pub(crate) fn delete_file(&self, (start, end): &(Vec<u8>, Vec<u8>)) {
         if let Err(error) = self.rocks.delete_file_in_range_cf(self.family(Family::Blocks), start, end) {
-            tracing::warn!(%error, "could not delete the file of dropped extents; the next start will");
+            tracing::warn!(%error, "could not delete the file of dropped extents; trying again later");
         }
     }
 

@@ -1,17 +1,20 @@
 //! Writes the files with the parts of extents, and removes parts from RocksDB's own files.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::num::NonZeroU64;
 use std::path::Path;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
+use logmesh_base::segment::Class;
 use rocksdb::{IngestExternalFileOptions, Range, SstFileWriter, WriteBatch};
 use rustix::fs::{Advice, fadvise};
 
-use crate::db::Db;
+use crate::db::{Db, SETTING_VERSION};
 use crate::directory::staging;
 use crate::error::WriteError;
-use crate::keys::{Family, Home, Place};
+use crate::keys::{Contents, Family, Home, Place};
 use crate::stats::Counters;
 
 impl Db {
@@ -55,21 +58,39 @@ impl Db {
     }
 
     /// Removes the row order and blocks of extents. For extents in files of RocksDB, adds the removal to `batch`. Returns
-    /// the other extents. The caller must pass these to [`Db::retire`] after writing `batch`.
+    /// the other extents. The caller must hold [`Db::changing`], and pass these to [`Db::retire`] after writing `batch`.
     pub(crate) fn remove_parts(&self, places: impl Iterator<Item = Place>, batch: &mut WriteBatch) -> Vec<Place> {
         let (files, shared): (Vec<_>, Vec<_>) = places.partition(|place| place.home != Home::Shared);
-        for place in shared {
-            self.note_dropped_small(&place);
-            let (start, end) = place.bounds();
-            batch.delete_range_cf(self.family(place.family()), start, end);
-        }
+        shared.iter().for_each(|place| self.remove_small(&place.bounds(), batch));
+        let numbers = BTreeSet::from_iter(files.iter().map(|place| place.generation));
+        numbers.into_iter().for_each(|number| self.note_loss(number, batch));
         files
     }
 
-    /// Records that the extent at `place` in [`Family::SmallBlocks`] is about to be removed.
-    fn note_dropped_small(&self, place: &Place) {
-        let bytes = self.bytes_on_disk(place);
-        self.waste.lock().small_bytes += bytes;
+    /// Adds the removal of these keys of [`Family::SmallBlocks`] to `batch`.
+    pub(crate) fn remove_small(&self, (start, end): &(Vec<u8>, Vec<u8>), batch: &mut WriteBatch) {
+        let family = self.family(Family::SmallBlocks);
+        let bytes: u64 = self.rocks.get_approximate_sizes_cf(family, &[Range::new(start, end)]).iter().sum();
+        batch.delete_range_cf(family, start, end);
+        let mut waste = self.waste.lock();
+        waste.small_bytes += bytes;
+        waste.unflushed_bytes += bytes;
+        waste.unflushed_ranges += 1;
+    }
+
+    /// Notes that the file with this number has unused extents once `batch` is written.
+    pub(crate) fn note_loss(&self, number: u64, batch: &mut WriteBatch) {
+        batch.put_cf(self.family(Family::Settings), loss_key(number), [SETTING_VERSION]);
+        self.waste.lock().files.insert(number, Instant::now());
+    }
+
+    /// Notes a new extent of this size, if it shares files with extents that expire at another time.
+    pub(crate) fn note_if_classed(&self, place: Place, bytes: u64) {
+        if place.home == Home::Shared && place.id.segment.class() != Class::DEFAULT {
+            let classed = &mut self.waste.lock().classed;
+            classed.push_front((Contents::Extent(place), bytes));
+            classed.truncate(CLASSED_MAX);
+        }
     }
 
     /// Returns the size of an extent in the files, to within one of RocksDB's blocks. Reads only indexes.
@@ -77,6 +98,11 @@ impl Db {
         let (start, end) = (place.key(0), place.key(u32::MAX as usize));
         self.rocks.get_approximate_sizes_cf(self.family(place.family()), &[Range::new(&start, &end)]).iter().sum()
     }
+}
+
+/// Returns the key of the mark that the file with this number has lost extents.
+pub(crate) fn loss_key(number: u64) -> Vec<u8> {
+    [LOSSES, &number.to_be_bytes()].concat()
 }
 
 /// Asks the kernel to load a file of `len` bytes into the page cache, without waiting for it. RocksDB's writer evicts the
@@ -92,5 +118,9 @@ fn prefetch(path: &Path, len: u64) -> std::io::Result<()> {
 /// Writes the entries of a new file.
 pub(crate) type Fill<'a> = dyn FnMut(&mut SstFileWriter<'_>) -> Result<(), WriteError> + 'a;
 
+/// The beginning of each [`loss_key`].
+pub(crate) const LOSSES: &[u8] = b"files/losses/";
+/// Maximum small extents that wait for a pack. The oldest stay where they are.
+const CLASSED_MAX: usize = 4096;
 /// Linux loads at most the disk's `read_ahead_kb` for one request. This is its default.
 const PREFETCH_BYTES: NonZeroU64 = NonZeroU64::new(128 << 10).expect("not zero");

@@ -22,7 +22,8 @@ impl Db {
         let has_space = dropped > 0 && self.disk.may_use_reserve(files.saturating_sub(dropped));
         let is_wasteful = sealed + if has_space { dropped } else { 0 } >= WASTE_BYTES_MIN.max(files / WASTE_PARTS);
         // One small buffer can keep the whole log, so its size counts, not the size of the buffers.
-        if new_bytes > IDLE_BYTES_MAX || self.log_bytes() < LOG_BYTES_MIN && !is_wasteful {
+        let logged = stats.wal_bytes.saturating_sub(self.waste.lock().logged_at_flush);
+        if new_bytes > IDLE_BYTES_MAX || logged < LOG_BYTES_MIN && !is_wasteful {
             return Ok(());
         }
         self.flush()?;
@@ -57,14 +58,17 @@ impl Db {
     /// Writes the buffers of all families to disk.
     pub(crate) fn flush(&self) -> Result<(), WriteError> {
         let flush = |family| self.rocks.flush_cf(self.family(family));
-        Family::ALL.into_iter().try_for_each(flush).map_err(|error| self.write_failed(error))
+        let logged = self.stats().wal_bytes;
+        Family::ALL.into_iter().try_for_each(flush).map_err(|error| self.write_failed(error))?;
+        self.waste.lock().logged_at_flush = logged;
+        Ok(())
     }
 
     /// Rewrites the files of a family without their deleted entries.
     pub(crate) fn compact(&self, family: Family) {
         let mut options = CompactOptions::default();
+        options.set_exclusive_manual_compaction(false);
         // Otherwise, deleted entries stay if an automatic compaction moves them to the last level at the same time.
-        options.set_exclusive_manual_compaction(true);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         self.rocks.compact_range_cf_opt(self.family(family), None::<&[u8]>, None::<&[u8]>, &options);
     }
@@ -74,7 +78,7 @@ impl Db {
         self.rocks.property_int_value_cf(self.family(family), "rocksdb.live-sst-files-size").ok().flatten().unwrap_or(0)
     }
 
-    /// Returns the size of the write-ahead log. Files that cannot be read count as empty.
+    /// Returns the size of the write-ahead log, from a list of all files. Files that cannot be read count as empty.
     pub(crate) fn log_bytes(&self) -> u64 {
         let files = std::fs::read_dir(self.path.join(DATABASE)).into_iter().flatten().flatten();
         let logs = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));

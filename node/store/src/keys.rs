@@ -182,6 +182,11 @@ pub(crate) enum Contents {
 }
 
 impl Contents {
+    /// Returns the contents of the file that has the extent at `place`.
+    pub(crate) fn of(place: Place) -> Self {
+        if place.home == Home::Pack { Self::Pack(Pack::of(&place)) } else { Self::Extent(place) }
+    }
+
     /// Returns the contents of a file with this first key.
     pub(crate) fn parse(first_key: &[u8]) -> Option<Self> {
         Place::parse(first_key).map(Self::Extent).or_else(|| Pack::parse(first_key).map(Self::Pack))

@@ -65,6 +65,7 @@ mod spans;
 mod stats;
 mod store;
 mod summaries;
+mod sweep;
 mod tail;
 mod tail_cache;
 mod tail_run;

@@ -187,6 +187,7 @@ impl Db {
     pub(crate) fn forget_marks(&self) -> Result<(), WriteError> {
         let mut batch = WriteBatch::default();
         batch.delete_range_cf(self.family(Family::Settings), PREFIX, &end_of(PREFIX)[..]);
+        batch.delete_cf(self.family(Family::Settings), SWEPT);
         self.marks.lock().purged = None;
         self.write(batch)
     }
@@ -256,6 +257,8 @@ pub(crate) fn end_of(prefix: &[u8]) -> Vec<u8> {
     [&prefix[..prefix.len() - 1], b"0"].concat()
 }
 
+/// The value is the number below which all files are [swept](crate::sweep).
+pub(crate) const SWEPT: &[u8] = b"files/swept";
 const PREFIX: &[u8] = b"erased/";
 /// A segment follows. The value is the key under which its extents are clean.
 const CHECKED: &[u8] = b"erased/checked/";

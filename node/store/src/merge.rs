@@ -1,39 +1,24 @@
 //! Copies the extents of several files to a new pack.
 //!
 //! The bytes are copied unchanged. Readers use a pack only when one atomic write has changed the headers of its extents,
-//! so a crash at any moment leaves either the old files or the pack unused, and the next start deletes them. The bytes of
+//! so a crash at any moment leaves either the old files or the pack unused, and a later `reclaim` deletes them. The bytes of
 //! an extent that is dropped or replaced stay in the pack until `reclaim` rewrites it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use logmesh_base::format::DiskFormat;
-use logmesh_base::segment::{Class, SegmentId, Window};
+use logmesh_base::segment::{SegmentId, Window};
 use rocksdb::WriteBatch;
 
-use crate::db::Db;
+use crate::db::{BlockFile, Db};
 use crate::error::{ReadError, WriteError};
 use crate::extent::{HEADER_AT, place_bytes, place_of};
 use crate::keys::{Contents, Family, Pack, Place, extent_key, in_pack};
 use crate::known_extents::Change;
 
-/// A file of [`Family::Blocks`], and its size.
-pub(crate) type BlockFile = (Contents, u64);
-
 impl Db {
-    /// Returns the files of extents and the packs, by window and class.
-    pub(crate) fn block_files(&self) -> Result<BTreeMap<(Window, Class), Vec<BlockFile>>, ReadError> {
-        let mut windows: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for file in self.rocks.live_files().map_err(ReadError::Unreadable)? {
-            let is_ours = file.column_family_name == Family::Blocks.name();
-            if let Some(contents) = file.start_key.filter(|_| is_ours).and_then(|key| Contents::parse(&key)) {
-                let class = contents.class(&file.end_key.unwrap_or_default());
-                windows.entry((contents.window(), class)).or_default().push((contents, file.size as u64));
-            }
-        }
-        Ok(windows)
-    }
-
-    /// Copies the extents of `files` to a new pack. Returns the number of files that are no longer needed.
+    /// Copies the extents of `files` to a new pack. Returns the number of files that are no longer needed. The caller
+    /// must hold [`Db::packing`].
     pub(crate) fn merge(&self, window: Window, files: &[BlockFile]) -> Result<usize, WriteError> {
         if !self.disk.may_use_reserve(files.iter().map(|(_, bytes)| bytes).sum()) {
             return Err(WriteError::DiskFull);
@@ -84,7 +69,7 @@ impl Db {
     /// Lets readers use `pack` for the extents at `places`, except those that were dropped or replaced meanwhile. Returns
     /// the number of these extents.
     fn redirect(&self, places: &[Place], pack: Pack) -> Result<usize, WriteError> {
-        let _changing = self.changing.lock();
+        let changing = self.changing.lock();
         for segment in places.iter().map(|place| place.id.segment).collect::<BTreeSet<SegmentId>>() {
             self.finish_drop(&segment)?;
         }
@@ -99,9 +84,14 @@ impl Db {
             }
         }
         drop(view);
+        let files = self.remove_parts(moved.iter().copied(), &mut batch);
         self.known_extents.change(Change::Rewrite, moved.iter().map(|place| place.id.segment), || self.write(batch))?;
-        let count = moved.len();
-        self.retire(moved);
-        Ok(count)
+        let (unseen, mut hint) = (self.readers.retire(files.into_iter().map(Contents::of)), WriteBatch::default());
+        if moved.len() < places.len() {
+            self.note_loss(pack.number, &mut hint);
+        }
+        drop(changing);
+        self.delete_files(&unseen);
+        self.write_hint(hint).map(|()| moved.len())
     }
 }

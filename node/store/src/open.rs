@@ -19,7 +19,7 @@ use crate::keys::Family;
 use crate::options::{database_options, families, family_options};
 use crate::readers::Readers;
 use crate::rebuild_ledger::rebuild_ledger;
-use crate::recover::{Recovered, check_files, recover, sweep};
+use crate::recover::{Recovered, check_files, recover};
 use crate::salvage::{self, Salvage};
 use crate::settings::Settings;
 use crate::stats::Counters;
@@ -101,7 +101,7 @@ fn open_database(
         changing: Mutex::new(()),
         dropping: Mutex::default(),
         generation: AtomicU64::new(started),
-        newest_files: Mutex::default(),
+        packing: Mutex::default(),
         waste: Mutex::default(),
         bytes_at_last_shrink: AtomicU64::new(0),
         sealed_at_last_compaction: AtomicU64::new(0),
@@ -122,9 +122,8 @@ fn open_database(
         repaired.map_err(|source| OpenError::Salvage { path: path.to_owned(), source })?;
     }
     vital::refresh(&db).map_err(unread)?;
-    let swept = sweep(&db).map_err(unread)?;
     let segments = recover(&db).map_err(unread)?;
-    tracing::info!(path = %path.display(), segments = segments.len(), swept, "store opened");
+    tracing::info!(path = %path.display(), segments = segments.len(), "store opened");
     Ok((db, Recovered { segments, has_lost_data }))
 }
 

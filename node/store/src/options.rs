@@ -8,7 +8,10 @@ use crate::settings::Settings;
 
 /// Returns the options of the database.
 pub(crate) fn database_options(settings: &Settings) -> Options {
-    let mut options = Options::default();
+    // A start reads the manifest, which lists every change of the files. Begin a new one when it has doubled.
+    let options = Options::default().get_options_from_string("max_manifest_space_amp_pct=100");
+    let mut options = options.unwrap_or_default();
+    options.set_max_manifest_file_size(MANIFEST_BYTES_MIN);
     // Accept an incomplete record at the end of the write-ahead log. A crash can cause it, and the record was never
     // acknowledged.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
@@ -18,7 +21,8 @@ pub(crate) fn database_options(settings: &Settings) -> Options {
     options.set_max_open_files(settings.open_files_max);
     // Limits memory to twice the tail's write buffer: one buffer is filled while another is flushed.
     options.set_db_write_buffer_size(settings.tail_memtable_bytes.saturating_mul(2));
-    options.set_max_background_jobs(2);
+    // One flush and one compaction. A second compaction runs if files pile up behind the first, long before writes stop.
+    options.set_max_background_jobs(3);
     // RocksDB's own log gets 130 kB at each start. More of it would outweigh the records of a quiet host.
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(512 << 10);
@@ -74,9 +78,21 @@ pub(crate) fn family_options(family: Family, settings: &Settings, cache: &Cache)
         // A small buffer is enough for `Blocks`. It holds only tombstones, because extents are ingested as files.
         Family::Blocks | Family::Settings | Family::Quarantine => options.set_write_buffer_size(1 << 20),
     }
+    if matches!(family, Family::Ledger | Family::Extents | Family::SmallBlocks) {
+        options.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
+        // An expiry rewrites the rest of the file in which it ends.
+        options.set_target_file_size_base(if family == Family::SmallBlocks { 4 << 20 } else { 16 << 20 });
+    }
     options.set_block_based_table_factory(&table);
     options
 }
+
+/// Size of the first level of the families that grow with the store. A flush with new keys and with tombstones of the oldest
+/// spans all keys, so its compaction rewrites this whole level.
+pub(crate) const FIRST_LEVEL_BYTES: u64 = 8 << 20;
+
+/// A smaller manifest is not worth replacing.
+const MANIFEST_BYTES_MIN: usize = 1 << 20;
 
 /// Maximum write buffers of a column family. RocksDB stops writes when all of them wait to be flushed.
 pub(crate) const WRITE_BUFFERS: i32 = 3;

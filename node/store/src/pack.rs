@@ -2,32 +2,64 @@
 //!
 //! A pack contains extents of one window and retention class, because these expire together.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crate::db::Db;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::segment::{Class, Window};
+
+use crate::db::{BlockFile, Db, Packing};
 use crate::error::WriteError;
-use crate::merge::BlockFile;
 
 impl Db {
     /// Merges the small files of each window in which enough of them have collected, after freeing the space of dropped
     /// extents. Returns the number of merged files.
     pub(crate) fn pack(&self) -> Result<usize, WriteError> {
-        let mut newest = self.newest_files.lock();
-        self.reclaim()?;
-        let windows = self.block_files()?;
-        newest.retain(|window, _| windows.contains_key(window));
+        let packing = &mut *self.packing.lock();
+        self.sweep(packing)?;
+        self.reclaim(packing)?;
+        // Format 2 has no packs.
+        if self.format.written() < DiskFormat::Five {
+            return Ok(0);
+        }
+        self.list_files(packing)?;
+        let windows = self.small_files(packing);
+        packing.newest.retain(|window, _| windows.contains_key(window));
         let mut merged = 0;
         for ((window, class), files) in windows {
             let last = files.iter().map(|(contents, _)| contents.number()).max().unwrap_or(0);
-            let seen = newest.entry((window, class)).or_insert((last, Instant::now()));
+            let seen = packing.newest.entry((window, class)).or_insert((last, Instant::now()));
             if seen.0 != last {
                 *seen = (last, Instant::now());
             }
             for group in groups(files, self.settings.pack_bytes, self.few(seen.1.elapsed())) {
                 merged += self.merge(window, &group)?;
+                let numbers = BTreeSet::from_iter(group.iter().map(|(contents, _)| contents.number()));
+                self.waste.lock().classed.retain(|(contents, _)| !numbers.contains(&contents.number()));
             }
         }
         Ok(merged)
+    }
+
+    /// Returns the small files of each window and class. Includes small extents of other classes than the default one if they
+    /// are worth a file together. Otherwise, the expiry of one class would rewrite those of the others.
+    fn small_files(&self, packing: &Packing) -> BTreeMap<(Window, Class), Vec<BlockFile>> {
+        let mut windows: BTreeMap<_, Vec<BlockFile>> = BTreeMap::new();
+        for extent @ (contents, _) in &self.waste.lock().classed {
+            windows.entry((contents.window(), contents.class(&[]))).or_default().push(*extent);
+        }
+        let bytes_min = self.settings.extent_file_bytes_min as u64;
+        windows.retain(|_, extents| extents.iter().map(|(_, bytes)| bytes).sum::<u64>() >= bytes_min);
+        for (file @ (contents, bytes), class) in packing.files.values() {
+            // A file that was merged stays until its readers end.
+            if *bytes < self.settings.pack_bytes / 2 && !self.readers.is_retired(contents.number()) {
+                windows.entry((contents.window(), *class)).or_default().push(*file);
+            }
+        }
+        windows.retain(|_, files| files.len() > 1);
+        // The extents of a segment stay together, because they are dropped together.
+        windows.values_mut().for_each(|files| files.sort_by_cached_key(|(contents, _)| contents.bounds().0));
+        windows
     }
 
     /// Returns how many small files are worth a merge if the window has got no new file for `quiet`.
@@ -44,7 +76,7 @@ impl Db {
 /// `few` of them.
 fn groups(files: Vec<BlockFile>, pack_bytes: u64, few: usize) -> Vec<Vec<BlockFile>> {
     let (mut groups, mut group, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for file in files.into_iter().filter(|(_, bytes)| *bytes < pack_bytes / 2) {
+    for file in files {
         bytes += file.1;
         group.push(file);
         if bytes >= pack_bytes {

@@ -3,11 +3,11 @@
 //! A RocksDB snapshot keeps deleted keys readable, but not deleted files. If an extent is dropped or replaced, its
 //! files are therefore kept until every reader that started before this change has finished.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-use crate::keys::{Home, Place};
+use crate::keys::Contents;
 
 /// The active readers of a store, and the extents whose files are deleted when no reader needs them any more.
 #[derive(Default)]
@@ -19,7 +19,10 @@ pub(crate) struct Readers {
 struct State {
     era: u64,
     reading: BTreeMap<u64, usize>,
-    retired: VecDeque<(u64, Place)>,
+    /// The files by the era in which they last lost an extent, and by their numbers.
+    retired: BTreeMap<(u64, u64), Contents>,
+    /// That era for each of these numbers.
+    eras: BTreeMap<u64, u64>,
 }
 
 impl Readers {
@@ -31,8 +34,8 @@ impl Readers {
         era
     }
 
-    /// Unregisters a reader. Returns the extents that no reader can see any more.
-    pub(crate) fn leave(&self, era: u64) -> Vec<Place> {
+    /// Unregisters a reader. Returns the files whose lost extents no reader can see any more.
+    pub(crate) fn leave(&self, era: u64) -> Vec<Contents> {
         let mut state = self.state.lock();
         if let Some(count) = state.reading.get_mut(&era) {
             *count -= 1;
@@ -43,27 +46,35 @@ impl Readers {
         state.unseen()
     }
 
-    /// Registers extents that new readers cannot see. Returns all registered extents that no reader can see any more.
-    pub(crate) fn retire(&self, extents: impl IntoIterator<Item = Place>) -> Vec<Place> {
+    /// Registers files with extents that new readers cannot see. Returns the same as [`Readers::leave`].
+    pub(crate) fn retire(&self, files: impl IntoIterator<Item = Contents>) -> Vec<Contents> {
         let mut state = self.state.lock();
         let era = state.era;
-        state.retired.extend(extents.into_iter().map(|place| (era, place)));
+        for file in files {
+            // A pack is released with the last of its extents.
+            if let Some(earlier) = state.eras.insert(file.number(), era) {
+                state.retired.remove(&(earlier, file.number()));
+            }
+            state.retired.insert((era, file.number()), file);
+        }
         state.era += 1;
         state.unseen()
+    }
+
+    /// Returns whether the file with this number waits for readers.
+    pub(crate) fn is_retired(&self, number: u64) -> bool {
+        self.state.lock().eras.contains_key(&number)
     }
 }
 
 impl State {
-    fn unseen(&mut self) -> Vec<Place> {
-        let oldest = self.reading.keys().next().copied().unwrap_or(u64::MAX);
-        let count = self.retired.iter().take_while(|(era, _)| *era < oldest).count();
-        let unseen: Vec<Place> = self.retired.drain(..count).map(|(_, place)| place).collect();
-        // A pack is released with the last of its extents.
-        let is_seen = |place: &Place| {
-            let is_same = |(_, other): &(u64, Place)| other.home == Home::Pack && other.generation == place.generation;
-            place.home == Home::Pack && self.retired.iter().any(is_same)
-        };
-        unseen.into_iter().filter(|place| !is_seen(place)).collect()
+    fn unseen(&mut self) -> Vec<Contents> {
+        let (oldest, mut unseen) = (self.reading.keys().next().copied().unwrap_or(u64::MAX), Vec::new());
+        while let Some(first) = self.retired.first_entry().filter(|first| first.key().0 < oldest) {
+            self.eras.remove(&first.key().1);
+            unseen.push(first.remove());
+        }
+        unseen
     }
 }
 
@@ -73,11 +84,12 @@ mod tests {
     use logmesh_base::segment::{ExtentId, SegmentId, Window};
 
     use super::*;
+    use crate::keys::{Home, Place};
 
-    fn extent(from: u32, home: Home) -> Place {
+    fn extent(from: u32, home: Home) -> Contents {
         let journal = JournalId { node: NodeId::from_bytes([1; 32]), boot: Boot::from_bytes([2; 16]) };
         let id = ExtentId { segment: SegmentId { window: Window(3), journal, part: 0 }, from, to: from + 1 };
-        Place { id, generation: 7, home }
+        Contents::of(Place { id, generation: if home == Home::Pack { 7 } else { from.into() }, home })
     }
 
     #[test]

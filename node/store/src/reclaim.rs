@@ -1,80 +1,110 @@
 //! Frees the disk space of dropped extents that share a file with extents that are still in use.
 
-use std::collections::BTreeMap;
+use std::time::Instant;
 
-use crate::db::{Db, PackState};
+use rocksdb::WriteBatch;
+
+use crate::db::{BlockFile, Db, Packing};
 use crate::error::WriteError;
-use crate::keys::{Contents, Family, Pack};
+use crate::files::loss_key;
+use crate::keys::{Contents, Family};
+use crate::options::FIRST_LEVEL_BYTES;
 
 impl Db {
-    /// Rewrites the files in which dropped extents take too much space. Waits for free space if a copy does not fit.
-    pub(crate) fn reclaim(&self) -> Result<(), WriteError> {
-        for (pack, bytes) in self.packs_to_measure()? {
-            // Marked first, so that a drop during the measurement marks the pack again.
-            self.waste.lock().packs.insert(pack.number, PackState::Measured);
-            if let Err(error) = self.rewrite_if_wasteful(pack, bytes) {
-                self.note_dropped_from(pack);
-                // Another pack may need less space.
-                if error != WriteError::DiskFull {
-                    return Err(error);
+    /// Deletes unused files, and rewrites the packs in which dropped extents take too much space. Waits for free space if a
+    /// copy does not fit.
+    pub(crate) fn reclaim(&self, packing: &mut Packing) -> Result<(), WriteError> {
+        self.flush_deletions()?;
+        if self.waste.lock().files.is_empty() {
+            return Ok(());
+        }
+        let due = self.due_losses();
+        self.list_files(packing)?;
+        let (present, mut settled): (Vec<_>, Vec<_>) =
+            due.into_iter().partition(|(_, it)| packing.files.contains_key(it));
+        for (at, number) in present.into_iter().take(FILES_PER_CALL_MAX) {
+            match self.free(packing.files[&number].0) {
+                Ok(true) => settled.push((at, number)),
+                unsettled => {
+                    self.waste.lock().files.insert(number, Instant::now());
+                    // Another pack may need less space.
+                    if unsettled != Err(WriteError::DiskFull) {
+                        unsettled?;
+                    }
                 }
             }
         }
-        self.compact_small_blocks();
-        Ok(())
+        self.forget_losses(&settled)
     }
 
-    /// Returns packs that may have changed, with their sizes. Skips those that are still losing extents, as in an expiry.
-    fn packs_to_measure(&self) -> Result<Vec<(Pack, u64)>, WriteError> {
-        let files = self.block_files()?.into_values().flatten();
-        let packs: BTreeMap<u64, (Pack, u64)> = files
-            .filter_map(|(contents, bytes)| match contents {
-                Contents::Pack(pack) => Some((pack.number, (pack, bytes))),
-                Contents::Extent(_) => None,
-            })
-            .collect();
+    /// Returns the files that have lost extents, the earliest first. Skips those that are still losing some, as in an expiry.
+    fn due_losses(&self) -> Vec<(Instant, u64)> {
+        // With the lock, each noted loss is written.
+        let _changing = self.changing.lock();
+        let mut due = Vec::from_iter(self.waste.lock().files.iter().map(|(number, at)| (*at, *number)));
+        due.retain(|(at, number)| at.elapsed() >= self.settings.pack_after && !self.readers.is_retired(*number));
+        due.sort_unstable();
+        due
+    }
+
+    /// Removes the marks of files that have lost no further extent.
+    fn forget_losses(&self, settled: &[(Instant, u64)]) -> Result<(), WriteError> {
+        let (_changing, mut batch) = (self.changing.lock(), WriteBatch::default());
+        for (at, number) in settled {
+            let files = &mut self.waste.lock().files;
+            if files.get(number) == Some(at) {
+                files.remove(number);
+                batch.delete_cf(self.family(Family::Settings), loss_key(*number));
+            }
+        }
+        self.write_hint(batch)
+    }
+
+    /// Deletes or rewrites a file if that is worth it. Returns false if the file should disappear.
+    fn free(&self, (file, bytes): BlockFile) -> Result<bool, WriteError> {
+        if !self.is_used(&file) {
+            self.delete_files(&self.readers.retire([file]));
+            return Ok(false);
+        }
+        let Contents::Pack(pack) = file else { return Ok(true) };
+        let dropped_bytes: u64 = self.view().packed(pack)?.1.iter().map(|place| self.bytes_on_disk(place)).sum();
+        if dropped_bytes.saturating_mul(100) > bytes.saturating_mul(WASTE_PERCENT_MAX) {
+            self.merge(pack.window, &[(file, bytes.saturating_sub(dropped_bytes))])?;
+        }
+        Ok(true)
+    }
+
+    /// Lets RocksDB free the space in its own files. It weighs a flushed tombstone by the bytes that it covers, and then
+    /// compacts only their files. Without this, it would wait for new writes, which a full disk prevents.
+    fn flush_deletions(&self) -> Result<(), WriteError> {
         let mut waste = self.waste.lock();
-        waste.packs.retain(|number, _| packs.contains_key(number));
-        let is_due = |(pack, _): &(Pack, u64)| match waste.packs.get(&pack.number) {
-            None => true,
-            Some(PackState::Changed(at)) => at.elapsed() >= self.settings.pack_after,
-            Some(PackState::Measured) => false,
-        };
-        Ok(packs.into_values().filter(is_due).take(PACKS_PER_CALL_MAX).collect())
-    }
-
-    fn rewrite_if_wasteful(&self, pack: Pack, bytes: u64) -> Result<(), WriteError> {
-        let (used, dropped) = self.view().packed(pack)?;
-        let dropped_bytes = dropped.iter().map(|place| self.bytes_on_disk(place)).sum();
-        // A pack without used extents is deleted when its last reader ends.
-        if !used.is_empty() && is_wasteful(dropped_bytes, bytes) {
-            self.merge(pack.window, &[(Contents::Pack(pack), bytes.saturating_sub(dropped_bytes))])?;
+        if waste.unflushed_bytes < FLUSH_BYTES_MIN && waste.unflushed_ranges < FLUSH_RANGES_MIN
+            || !self.disk.may_use_reserve(self.stats().memtable_bytes)
+        {
+            return Ok(());
         }
+        (waste.unflushed_bytes, waste.unflushed_ranges) = (0, 0);
+        let dropped_bytes = waste.small_bytes;
+        drop(waste);
+        self.flush()?;
+        // RocksDB overlooks less than its first level holds.
+        let bytes = self.file_bytes(Family::SmallBlocks);
+        let kept_bytes = bytes.saturating_sub(dropped_bytes);
+        if bytes <= 2 * FIRST_LEVEL_BYTES && kept_bytes <= dropped_bytes && self.disk.may_use_reserve(kept_bytes) {
+            self.compact(Family::SmallBlocks);
+        } else if dropped_bytes < FIRST_LEVEL_BYTES {
+            return Ok(());
+        }
+        self.waste.lock().small_bytes -= dropped_bytes;
         Ok(())
     }
-
-    /// Compacts [`Family::SmallBlocks`] if that frees enough. RocksDB compacts only after new writes, which a full disk
-    /// prevents.
-    fn compact_small_blocks(&self) {
-        let dropped_bytes = self.waste.lock().small_bytes;
-        if dropped_bytes < SMALL_BYTES_MIN {
-            return;
-        }
-        let bytes = self.file_bytes(Family::SmallBlocks);
-        if is_wasteful(dropped_bytes, bytes) && self.disk.may_use_reserve(bytes.saturating_sub(dropped_bytes)) {
-            self.compact(Family::SmallBlocks);
-            self.waste.lock().small_bytes -= dropped_bytes;
-        }
-    }
 }
 
-fn is_wasteful(dropped_bytes: u64, bytes: u64) -> bool {
-    dropped_bytes.saturating_mul(100) > bytes.saturating_mul(WASTE_PERCENT_MAX)
-}
-
-/// Maximum share of dropped extents in a file. Freeing a byte therefore writes at most nine.
+/// Maximum share of dropped extents in a pack. Freeing a byte therefore writes at most nine.
 const WASTE_PERCENT_MAX: u64 = 10;
-/// Maximum packs that one call measures and rewrites, so that merging is not delayed for long.
-const PACKS_PER_CALL_MAX: usize = 64;
-/// Fewer dropped bytes in small extents are not worth a compaction.
-const SMALL_BYTES_MIN: u64 = 1 << 20;
+/// Maximum files that one call measures and rewrites, so that merging is not delayed for long.
+const FILES_PER_CALL_MAX: usize = 64;
+/// Fewer dropped bytes in RocksDB's own files are not worth a flush.
+const FLUSH_BYTES_MIN: u64 = 1 << 20;
+/// Number of deleted ranges that is worth a flush. Until then, RocksDB sorts all of them again after each new one.
+const FLUSH_RANGES_MIN: usize = 256;

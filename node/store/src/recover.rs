@@ -9,7 +9,7 @@ use crate::db::{Db, View};
 use crate::directory::DATABASE;
 use crate::error::ReadError;
 use crate::held::Held;
-use crate::keys::{Contents, Family};
+use crate::keys::Family;
 use crate::summaries::RecoveredSegment;
 use crate::unsummarized::{List, Unsummarized};
 
@@ -68,15 +68,4 @@ pub(crate) fn check_files(db: &Db) -> Result<(), ReadError> {
         return Err(ReadError::Damaged);
     }
     Ok(())
-}
-
-/// Deletes files of extents that a crash left behind, because the extent was not completely created, merged or removed.
-/// Keeps the file of an extent with a damaged header.
-pub(crate) fn sweep(db: &Db) -> Result<usize, ReadError> {
-    let files = db.rocks.live_files().map_err(ReadError::Unreadable)?;
-    let blocks = files.iter().filter(|file| file.column_family_name == Family::Blocks.name());
-    let contents = blocks.filter_map(|file| Contents::parse(file.start_key.as_deref()?));
-    let orphans: Vec<Contents> = contents.filter(|contents| !db.is_used(contents)).collect();
-    orphans.iter().for_each(|orphan| db.delete_file(&orphan.bounds()));
-    Ok(orphans.len())
 }

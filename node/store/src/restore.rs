@@ -181,6 +181,7 @@ impl Db {
         self.raise_format(extents.iter().map(|it| it.sealed.header.format).fold(DiskFormat::Five, DiskFormat::max))?;
         let bytes: u64 = extents.iter().map(|extent| extent.sealed.bytes()).sum();
         let home = if bytes >= self.settings.extent_file_bytes_min as u64 { Home::Pack } else { Home::Shared };
+        let _filing = self.filing.read();
         let pack = Pack { window: first.id().segment.window, number: self.next_generation() };
         let place = |extent: &Verified| Place { id: extent.id(), generation: pack.number, home };
         let pieces = || extents.iter().flat_map(|extent| extent.sealed.entries(&place(extent)));

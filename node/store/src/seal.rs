@@ -144,7 +144,7 @@ impl Change {
         }
         let written = self.replace(db, sealed, &place, batch);
         // After these two errors, the extent is certainly not visible, so its file can be deleted. After any other
-        // error, the extent may become visible at the next start. If it does not, the next start deletes the file.
+        // error, the extent may become visible at the next start. If it does not, the sweep deletes the file.
         if matches!(written, Err(SealError::Changed | SealError::Read(_))) && place.home == Home::File {
             db.retire([place]);
         }
@@ -152,7 +152,8 @@ impl Change {
     }
 
     fn place(&self, db: &Db, sealed: &Sealed) -> Place {
-        let large = sealed.bytes() >= db.settings.extent_file_bytes_min as u64;
+        let raw_bytes: u64 = self.entries.iter().map(|entry| u64::from(entry.raw_bytes)).sum();
+        let large = sealed.bytes().max(raw_bytes / COUNTED_RATIO_MAX) >= db.settings.extent_file_bytes_min as u64;
         let home = if large { Home::File } else { Home::Shared };
         Place { id: self.id, generation: db.next_generation(), home }
     }
@@ -178,6 +179,7 @@ impl Change {
         drop(view);
         db.retire(replaced);
         drop(changing);
+        db.note_if_classed(*place, sealed.bytes());
         Counters::add(&db.counters.extents, 1);
         let raw_bytes = self.entries.iter().map(|entry| u64::from(entry.raw_bytes)).sum();
         Counters::add(&db.counters.sealed_raw_bytes, raw_bytes);
@@ -247,3 +249,5 @@ impl Db {
 
 /// Maximum batches that a seal deletes one by one. A guess.
 const SINGLE_DELETES_MAX: usize = 32;
+/// A better compression does not make an extent count as small, so that a full one always gets a file.
+const COUNTED_RATIO_MAX: u64 = 16;

@@ -193,11 +193,9 @@ impl Store {
         self.db().begin_drop(segment);
     }
 
-    /// Removes the data that [`Store::begin_drop`] marked, unless a commit has already removed it.
+    /// Removes the data that [`Store::begin_drop`] marked, unless that is done. May remove other marked segments, too.
     pub fn drop_segment(&self, segment: &SegmentId) -> Result<(), WriteError> {
-        let db = self.db();
-        let _changing = db.changing.lock();
-        db.finish_drop(segment)
+        self.db().drop_with_next(segment)
     }
 
     /// Reads and hashes everything that the store has of `segment`. Returns the damaged batches.
@@ -362,11 +360,7 @@ impl Store {
         self.db().tail_cache.tidy();
         self.db().summaries.tidy();
         self.db().shrink_if_idle()?;
-        // Format 2 has no packs.
-        if self.format() >= DiskFormat::Five {
-            self.db().pack()?;
-        }
-        Ok(())
+        self.db().pack().map(drop)
     }
 
     /// Saves the summaries of segments that have not changed for `quiet`, for at most about a second. Returns whether more may

@@ -1,5 +1,6 @@
 //! Tests of the whole store.
 
+mod age;
 mod commits;
 mod conformance;
 mod counts;

@@ -38,10 +38,11 @@ pub(crate) fn purge(db: &Db, erasures: &[Reach]) -> Result<(), PurgeError> {
 pub(crate) fn purge_settings(db: &Db) -> Result<(), PurgeError> {
     let purge = Purge { db, windows: &[] };
     let logs = purge.files("log")?;
-    purge.write_anyway(WriteBatch::default())?;
+    // After any write, the next flush begins a new log.
+    db.write_anyway(WriteBatch::default())?;
     purge.await_snapshots()?;
     db.flush()?;
-    purge.compact(Family::Settings, |_, _| true)?;
+    purge.compact(Family::Settings, vec![all_keys()])?;
     purge.await_deletion(&logs)
 }
 
@@ -63,22 +64,28 @@ impl Purge<'_> {
         self.await_snapshots()?;
         db.flush()?;
         self.delete_unused(&unused)?;
+        let bounds = |windows: &RangeInclusive<Window>| {
+            (windows.start().0.to_be_bytes().to_vec(), [&windows.end().0.to_be_bytes(), &all_keys().1[..]].concat())
+        };
         for family in [Family::Tail, Family::Extents, Family::SmallBlocks] {
-            self.compact(family, |first, last| self.overlaps(window_of(first), window_of(last)))?;
+            self.compact(family, self.windows.iter().map(bounds).collect())?;
         }
-        self.compact(Family::Quarantine, |_, _| true)?;
-        self.compact(Family::Settings, |_, _| includes_settings)?;
+        self.compact(Family::Quarantine, vec![all_keys()])?;
+        self.compact(Family::Settings, Vec::from_iter(includes_settings.then(all_keys)))?;
         self.await_deletion(&logs)
     }
 
     /// Copies the extents that are in use out of the packs that have others. Returns the contents of files that seem unused.
     fn rewrite_packs(&self) -> Result<Vec<Contents>, PurgeError> {
         let db = self.db;
-        let _merging = db.newest_files.lock();
+        let merging = db.packing.lock();
         db.rocks.flush_cf(db.family(Family::Blocks)).map_err(|error| db.write_failed(error))?;
         let all = self.block_contents()?;
+        // Later merges copy only extents that are in use, and must not wait for all packs.
+        drop(merging);
         for (contents, bytes) in &all {
             let Contents::Pack(pack) = contents else { continue };
+            let _merging = db.packing.lock();
             let (used, dropped) = db.view().packed(*pack)?;
             if !used.is_empty() && !dropped.is_empty() {
                 db.merge(pack.window, &[(*contents, *bytes)])?;
@@ -122,9 +129,9 @@ impl Purge<'_> {
         let (db, mut batch) = (self.db, WriteBatch::default());
         let mut bounds: Vec<_> = unused.iter().map(Contents::bounds).collect();
         bounds.iter().for_each(|bounds| db.delete_file(bounds));
-        let has = |(start, end): &(Vec<u8>, Vec<u8>), first: &[u8], last: &[u8]| *first < **end && **start <= *last;
         let files = self.live_files(Family::Blocks)?;
-        bounds.retain(|bounds| files.iter().map(keys_of).any(|(first, last)| has(bounds, first, last)));
+        let filled = disjoint(files.iter().map(keys_of).map(|(first, last)| (first.to_vec(), last.to_vec())).collect());
+        bounds.retain(|(start, end)| meets(&filled, (start, end)));
         if bounds.is_empty() {
             return Ok(());
         }
@@ -133,7 +140,7 @@ impl Purge<'_> {
         db.write(batch)?;
         db.rocks.flush_cf(db.family(Family::Blocks)).map_err(|error| db.write_failed(error))?;
         self.await_snapshots()?;
-        self.compact(Family::Blocks, |first, last| bounds.iter().any(|bounds| has(bounds, first, last)))
+        self.compact(Family::Blocks, bounds)
     }
 
     /// Waits for the snapshots from before the last write, because RocksDB keeps what they can see.
@@ -154,38 +161,42 @@ impl Purge<'_> {
                 batch.delete_cf(family, key);
             }
         }
-        self.write_anyway(batch)
+        // After any write, the next flush begins a new log.
+        self.db.write_anyway(batch)
     }
 
-    /// Writes a batch, even an empty one. After any write, the next flush begins a new log.
-    fn write_anyway(&self, mut batch: WriteBatch) -> Result<(), WriteError> {
-        batch.delete_cf(self.db.family(Family::Settings), "check");
-        self.db.write(batch)
-    }
-
-    /// Rewrites the files of a family that `is_wanted` selects by their first and last key.
-    fn compact(&self, family: Family, is_wanted: impl Fn(&[u8], &[u8]) -> bool) -> Result<(), PurgeError> {
-        let (db, all) = (self.db, self.live_files(family)?);
-        let mut wanted: Vec<_> = all.iter().filter(|file| is_wanted(keys_of(file).0, keys_of(file).1)).collect();
-        wanted.sort_by_key(|file| (file.level, keys_of(file).0, std::cmp::Reverse(keys_of(file).1)));
+    /// Rewrites the files of a family that overlap with `ranges`.
+    fn compact(&self, family: Family, ranges: Vec<Keys>) -> Result<(), PurgeError> {
+        let (db, ranges, mut all) = (self.db, disjoint(ranges), self.live_files(family)?);
+        all.sort_by(|one, other| one.start_key.cmp(&other.start_key));
+        let wanted = Vec::from_iter(all.iter().filter(|file| meets(&ranges, keys_of(file))));
+        if wanted.is_empty() {
+            return Ok(());
+        }
         let mut options = CompactOptions::default();
-        options.set_exclusive_manual_compaction(true);
+        options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
-        // One range at a time, so that the compactions which commits need can run in between.
-        let mut done: Vec<(&[u8], &[u8])> = Vec::new();
-        for (first, last) in wanted.iter().map(|file| keys_of(file)) {
-            if done.iter().any(|(from, to)| *from <= first && last <= *to) {
-                continue;
-            }
-            let touched = all.iter().filter(|file| keys_of(file).0 <= last && first <= keys_of(file).1);
+        let errors = || db.rocks.property_int_value("rocksdb.background-errors").ok().flatten();
+        let compact = |first: &[u8], last: &[u8]| {
+            let touched = wanted.iter().filter(|file| keys_of(file).0 <= last && first <= keys_of(file).1);
             if !db.disk.may_use_reserve(touched.map(|file| file.size as u64).sum()) {
                 return Err(WriteError::DiskFull.into());
             }
+            let before = errors();
             db.rocks.compact_range_cf_opt(db.family(family), Some(first), Some(last), &options);
-            done.push((first, last));
-        }
-        let live: BTreeSet<_> = self.live_files(family)?.into_iter().map(|file| file.name).collect();
-        if wanted.iter().any(|file| live.contains(&file.name)) { Err(PurgeError::Uncompacted) } else { Ok(()) }
+            if errors() == before { Ok(()) } else { Err(PurgeError::Uncompacted) }
+        };
+        let files = Vec::from_iter(all.iter().map(|file| (keys_of(file).0, file.size as u64)));
+        steps(&ranges, &files).into_iter().try_for_each(|(first, last)| compact(first, last))?;
+        let left = || {
+            let live: BTreeSet<_> = self.live_files(family)?.into_iter().map(|file| file.name).collect();
+            Ok::<_, ReadError>(Vec::from_iter(
+                wanted.iter().copied().filter(|file| live.contains(&file.name)).map(keys_of),
+            ))
+        };
+        // RocksDB skips a file that has keys only around a range.
+        left()?.into_iter().try_for_each(|(first, _)| compact(first, first))?;
+        if left()?.is_empty() { Ok(()) } else { Err(PurgeError::Uncompacted) }
     }
 
     /// Waits until RocksDB has deleted these logs and all tables that it no longer uses, and makes that durable.
@@ -221,6 +232,53 @@ impl Purge<'_> {
         let (first, last) = (first.unwrap_or(Window(0)), last.unwrap_or(Window(u32::MAX)));
         self.windows.iter().any(|windows| first <= *windows.end() && *windows.start() <= last)
     }
+}
+
+/// The first and the last key of a range.
+type Keys<Key = Vec<u8>> = (Key, Key);
+
+fn all_keys() -> Keys {
+    (Vec::new(), vec![0xff; 2 * SegmentId::BYTES])
+}
+
+/// Sorts ranges, and joins those that overlap.
+fn disjoint(mut ranges: Vec<Keys>) -> Vec<Keys> {
+    ranges.sort_unstable();
+    let mut joined: Vec<Keys> = Vec::new();
+    for (first, last) in ranges {
+        match joined.last_mut() {
+            Some((_, end)) if first <= *end => *end = last.max(std::mem::take(end)),
+            Some(_) | None => joined.push((first, last)),
+        }
+    }
+    joined
+}
+
+/// Returns whether a range overlaps with one of the [`disjoint`] `ranges`.
+fn meets(ranges: &[Keys], (first, last): Keys<&[u8]>) -> bool {
+    ranges.get(ranges.partition_point(|(_, end)| **end < *first)).is_some_and(|(start, _)| **start <= *last)
+}
+
+/// Returns the compactions that cover the [`disjoint`] `ranges`. `files` has the first keys and sizes of all files, in order.
+fn steps<'a>(ranges: &'a [Keys], files: &[(&'a [u8], u64)]) -> Vec<Keys<&'a [u8]>> {
+    let (mut steps, mut bytes, mut files) = (Vec::<Keys<&[u8]>>::new(), 0, files.iter().peekable());
+    for (first, last) in ranges {
+        let mut first = &first[..];
+        // Ranges in the same files share a step, so that these are not rewritten for each.
+        if files.peek().is_none_or(|(start, _)| first < *start) {
+            first = steps.pop().map_or(first, |(earlier, _)| earlier);
+        }
+        while files.next_if(|(start, _)| *start < first).is_some() {}
+        while let Some((start, size)) = files.next_if(|(start, _)| **start <= **last) {
+            if bytes >= STEP_BYTES && first < *start {
+                steps.push((first, start));
+                (first, bytes) = (start, 0);
+            }
+            bytes += size;
+        }
+        steps.push((first, last));
+    }
+    steps
 }
 
 /// Returns the extent or the pack to which any key of [`Family::Blocks`] belongs.
@@ -281,3 +339,20 @@ impl From<io::Error> for PurgeError {
 const WAIT_MAX: Duration = Duration::from_secs(120);
 /// Maximum time between two looks at the reads.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// Size of the files at which a compaction ends. It needs that much space, and delays others of the same keys.
+const STEP_BYTES: u64 = 256 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steps_cover_all_ranges_and_skip_the_files_between_them() {
+        let ranges = disjoint(Vec::from([(45, 85), (11, 12), (14, 16), (50, 60)].map(|(a, b)| (vec![a], vec![b]))));
+        let starts = [10, 20, 30, 40, 50, 60, 70, 80, 90].map(|start| [start]);
+        let files = starts.each_ref().map(|start| (&start[..], STEP_BYTES / 2));
+        let steps = Vec::from_iter(steps(&ranges, &files).into_iter().map(|(first, last)| (first[0], last[0])));
+        assert_eq!(steps, [(11, 16), (45, 70), (70, 85)]);
+        assert_eq!([(17, 44), (16, 17), (0, 11)].map(|(a, b)| meets(&ranges, (&[a], &[b]))), [false, true, true]);
+    }
+}

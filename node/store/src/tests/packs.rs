@@ -140,13 +140,15 @@ fn damaged_extents_keep_their_files() {
 }
 
 #[test]
-fn unused_packs_are_deleted_at_the_next_start() {
+fn unused_packs_are_deleted_after_the_next_start() {
     let (world, segments) = world();
     let pack = Pack { window: segments[0].window, number: world.store.db().next_generation() };
     let ids = crate::keys::extent_key(&extent(segments[0], 0));
     world.store.db().ingest(&[(pack.key().to_vec(), &ids)]).unwrap();
     assert_eq!(files(&world), 13);
-    let (world, _) = world.reopen();
+    let settings = Settings { pack_bytes: 0, ..world.settings.clone() };
+    let (world, _) = World { settings, ..world }.reopen();
+    world.store.tidy().unwrap();
     assert_eq!((files(&world), world.rows("default", &segments, ALWAYS).0.len()), (12, 480));
 }
 
