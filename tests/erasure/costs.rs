@@ -28,7 +28,8 @@ fn erased_segments_cost_no_read_and_a_pending_deletion_reads_what_its_index_allo
         let (lines, blocks) = count(node);
         let values = node.client().json("/loki/api/v1/label/hour/values?since=24h")["data"].clone();
         let bytes = bytes_read(node) - before;
-        assert!(bytes < (1 + 3 * pending) * BLOCK_BYTES, "{bytes} bytes with {pending} pending deletions");
+        let bytes_max = (1 + pending) * BLOCK_BYTES + pending.min(1) * HOURS * INDEX_BYTES;
+        assert!(bytes < bytes_max, "{bytes} bytes with {pending} pending deletions");
         assert_eq!((lines, blocks), (HOURS * LINES - 1 - pending, pending));
         assert_eq!((values.as_array().unwrap().len() as u64, count(node)), (HOURS, (lines, 0)));
     }
@@ -69,3 +70,5 @@ const HOURS: u64 = 12;
 const LINES: u64 = 5_000;
 /// The size of the traces of an hour.
 const BLOCK_BYTES: u64 = 32 * LINES;
+/// The reads for the index of an hour: five pieces.
+const INDEX_BYTES: u64 = 5 * (24 << 10);
