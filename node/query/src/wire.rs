@@ -350,7 +350,10 @@ pub(crate) fn encode_ask(version: u8, ask: &Ask) -> Bytes {
     {
         scan.work = Work::Part(part.clone());
     }
-    codec::encode(version, &ask).into()
+    let plain = codec::encode(version, &ask);
+    // A list of segments repeats a few journals. Uncompressed, that of a month could exceed the limit of a request.
+    let compressed = (version >= 7 && plain.len() >= COMPRESSED_BYTES_MIN).then(|| zstd::bulk::compress(&plain, 1));
+    compressed.and_then(Result::ok).unwrap_or(plain).into()
 }
 
 /// Returns a request and its version. Decodes a query on another thread, because that compiles its regular expressions.
@@ -369,6 +372,12 @@ pub async fn receive_ask(bytes: Bytes) -> Result<(u8, Ask), DecodeError> {
 
 /// Decodes a request of any version in [`Versions::PRESENT`]. Also returns the version, which the answer must use.
 pub(super) fn decode_ask(bytes: &[u8]) -> Result<(u8, Ask), DecodeError> {
+    let plain = match zstd::zstd_safe::get_frame_content_size(bytes) {
+        Ok(Some(size)) => Some(zstd::bulk::decompress(bytes, size.min(codec::LARGE_BYTES_MAX as u64) as usize)),
+        Ok(None) | Err(_) => None,
+    };
+    let plain = plain.transpose().map_err(|error| DecodeError::Malformed(error.to_string()))?;
+    let bytes = plain.as_deref().unwrap_or(bytes);
     let version = Versions::PRESENT.version_of(bytes);
     Ok((version, codec::decode_large(version, bytes)?))
 }
@@ -385,6 +394,8 @@ pub(super) fn is_fault_of_node(message: &str) -> bool {
 
 /// The byte after the version in [`Ask::Survey`] and [`Ask::Brief`].
 const SURVEY_VARIANTS: [u8; 2] = [0, 4];
+/// Size from which a request of version 7 is sent as a zstd frame, whose first byte is no version.
+const COMPRESSED_BYTES_MIN: usize = 64 << 10;
 /// The start of the message for a store that cannot be read. Coordinators recognise this text, so it must not change.
 const UNREADABLE: &str = "a node could not read its store: ";
 /// Like [`UNREADABLE`], from a node of release d39dcb6.

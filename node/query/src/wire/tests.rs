@@ -49,6 +49,24 @@ fn only_nodes_of_version_six_get_the_report_of_a_scan() {
     assert_eq!([frames(5), frames(6)], [1, 2]);
 }
 
+#[test]
+fn a_scan_of_very_many_segments_fits_into_a_request() {
+    let segment = |at: u32| {
+        let journal = JournalId { node: NodeId::from_bytes([(at % 3) as u8; 32]), boot: Boot::from_bytes([2; 16]) };
+        (SegmentId { window: Window(at / 70), journal, part: at % 70 }, SeqSet::from_range(0..1 + at % 4_999))
+    };
+    let query = PatternsQuery {
+        range: TimeRange { start: Timestamp::MIN, end: Timestamp::MAX },
+        step: Duration::ZERO,
+        query: "{}".into(),
+    };
+    let assigned = (0..100_000).map(segment).collect();
+    let ask = Ask::Scan(Box::new(Scan { tenants: Vec::new(), work: Work::Patterns(query), own: None, assigned }));
+    let [plain, compressed] = [6, 7].map(|version| encode_ask(version, &ask));
+    assert!(plain.len() > 4 << 20 && compressed.len() < 1 << 20, "{} and {}", plain.len(), compressed.len());
+    assert!(encode_ask(6, &decode_ask(&compressed).unwrap().1) == plain);
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
