@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::harness::{Client, NodePlan, Protocol, Record, Reply, SHORT_TIMEOUT, Weight, now_nanos};
+use crate::harness::{Client, NodePlan, Protocol, Record, Reply, SHORT_TIMEOUT, Weight, eventually, now_nanos};
 
 #[test]
 fn a_restarted_node_answers_completely_once_it_is_ready() {
@@ -26,6 +26,28 @@ fn a_restarted_node_answers_completely_once_it_is_ready() {
         assert!(reply.is_complete(), "{}", reply.text());
         assert_eq!(reply.json()["data"]["result"][0]["value"][1], HOURS.to_string());
     }
+}
+
+#[test]
+fn a_restart_needs_no_ledger_and_the_scrub_remembers_its_checks() {
+    let _turn = Weight::Light.turn();
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = NodePlan::new(directory.path(), "a").start();
+    node.wait_ready();
+    let record = |hours: u64| Record { at: now_nanos() - hours * 3_600_000_000_000, line: format!("line {hours}") };
+    Protocol::LokiProtobuf.push_well(&node.client(), "month", &Vec::from_iter((0..50).map(record)));
+    let is_old = |reply: &Reply| reply.json()["repair"]["oldest_check_seconds_ago"].as_u64() >= Some(3);
+    eventually("the first batches are three seconds old", SHORT_TIMEOUT, || {
+        node.client().get("/logmesh/v1/status").ok().filter(is_old)
+    });
+    node.terminate();
+    node.start();
+    node.wait_ready();
+    // The node records its own start.
+    assert!(node.client().metric("logmesh_store_unsummarized_segments").unwrap() < 5.0);
+    eventually("the node has its last checks", SHORT_TIMEOUT, || {
+        node.client().get("/logmesh/v1/status").ok().filter(is_old)
+    });
 }
 
 fn count(client: &Client) -> Option<Reply> {

@@ -21,6 +21,13 @@ impl Announced {
         self.said.at
     }
 
+    /// Tells whether the last announcement is too recent for any other, and then sets a timer. So a busy node does not compute
+    /// one for each batch.
+    pub(super) fn must_wait(&self, context: &mut Context) -> bool {
+        let left = self.since.map(|since| PAUSE.saturating_sub(context.ago(since))).filter(|left| !left.is_zero());
+        left.inspect(|left| context.arm(Timer::Announce, *left)).is_some()
+    }
+
     /// Announces `said` if it differs from the last announcement, or if the last announcement is older than
     /// [`REPEAT_EVERY`]. If the last announcement is too recent, sets a timer to announce `said` later.
     pub(super) fn announce(&mut self, context: &mut Context, members: &Members, mut said: Announcement) {

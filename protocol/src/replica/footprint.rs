@@ -44,9 +44,9 @@ impl Replica {
         ]
     }
 
-    /// Tells whether the totals that the node keeps of its windows, and its list of unfinished pushes, are current.
-    pub fn are_totals_current(&self) -> bool {
-        self.facts().are_totals_current() && self.push.lists_all_open(self.facts())
+    /// Describes a total of a window that is not current, or a push that wrongly counts as finished.
+    pub fn stale_total(&self) -> Option<String> {
+        self.facts().stale_total().or_else(|| self.push.wrongly_finished(self.facts()))
     }
 
     /// Enables or disables mechanisms such as handover. Only the simulator does this.

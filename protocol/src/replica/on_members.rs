@@ -175,8 +175,10 @@ impl Replica {
 
     /// Announces and persists what has changed, at limited intervals.
     pub(super) fn announce_changes(&mut self) {
-        let said = self.announcement();
-        self.announced.announce(&mut self.context, &self.members, said);
+        if !self.announced.must_wait(&mut self.context) {
+            let said = self.announcement();
+            self.announced.announce(&mut self.context, &self.members, said);
+        }
         if self.persistence.is_due(&self.context, &self.members) {
             self.persist_state();
         }

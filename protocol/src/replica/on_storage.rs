@@ -70,6 +70,7 @@ impl Replica {
         for batch in batches {
             let StoredBatch { segment: id, seq, entry, from } = batch;
             self.receiving.on_answered(&id, seq);
+            self.push.reopen(id);
             self.erasures.on_written(&self.context, id, seq..seq + 1);
             if self.facts().is_gone(&id) {
                 if self.facts().has_ledger(&id) {
@@ -97,7 +98,6 @@ impl Replica {
     fn on_durable(&mut self, batch: &StoredBatch, grows_tail: bool) {
         let id = batch.segment;
         self.missing.forget(&id);
-        self.push.reopen(id);
         if grows_tail {
             self.seals.on_grown(scope!(self), &self.receiving, id, u64::from(batch.entry.raw_bytes));
         }

@@ -144,9 +144,11 @@ impl Push {
         self.open.iter()
     }
 
-    /// Tells whether [`Push::open`] has all segments that it must have.
-    pub(super) fn lists_all_open(&self, facts: Facts<'_>) -> bool {
-        self.outgoing.keys().all(|id| self.open.contains(id) || self.is_finished(facts, id))
+    /// Describes a segment that [`Push::open`] should have.
+    pub(super) fn wrongly_finished(&self, facts: Facts<'_>) -> Option<String> {
+        let (id, outgoing) =
+            self.outgoing.iter().find(|(id, _)| !self.open.contains(id) && !self.is_finished(facts, id))?;
+        Some(format!("{id:?} counts as pushed: {outgoing:?}, {:?}", facts.segments.find(id)))
     }
 
     /// Returns the batches of a segment that still have to reach a peer, including those on their way.

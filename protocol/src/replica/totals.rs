@@ -4,6 +4,7 @@
 //! changes, or when a peer restarts. It must depend on nothing else, and never on the time.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
 
 use smallvec::SmallVec;
@@ -85,15 +86,13 @@ impl<'a> Facts<'a> {
         windows.map(move |(window, totals)| (window, totals.placed.get_or_init(|| Placed::of(self, window))))
     }
 
-    /// Tells whether all totals that are known equal those that would be computed now.
-    pub(super) fn are_totals_current(self) -> bool {
-        let count: usize = self.segments.windows().map(|(window, _)| self.segments.in_window(window).count()).sum();
-        count == self.segments.iter().len()
-            && self.segments.windows().all(|(window, Totals { contents, placed, shared })| {
-                contents.get().is_none_or(|known| *known == Contents::of(self.segments, window))
-                    && placed.get().is_none_or(|known| *known == Placed::of(self, window))
-                    && shared.get().is_none_or(|known| *known == shared_in(self, window))
-            })
+    /// Describes a known total that differs from the one that would be computed now.
+    pub(super) fn stale_total(self) -> Option<String> {
+        self.segments.windows().find_map(|(window, Totals { contents, placed, shared })| {
+            stale(contents, || Contents::of(self.segments, window))
+                .or_else(|| stale(placed, || Placed::of(self, window)))
+                .or_else(|| stale(shared, || shared_in(self, window)))
+        })
     }
 }
 
@@ -157,4 +156,9 @@ fn shared_in(facts: Facts<'_>, window: Window) -> Box<[(NodeId, Arc<Shared>)]> {
     }
     let shared = |(peer, segments)| Some((peer, Arc::new(Shared::of(facts, peer, segments)?)));
     by_peer.into_iter().filter_map(shared).collect()
+}
+
+fn stale<T: Debug + PartialEq>(total: &OnceLock<T>, compute: impl FnOnce() -> T) -> Option<String> {
+    let (known, right) = (total.get()?, compute());
+    (*known != right).then(|| format!("{known:?} should be {right:?}"))
 }

@@ -101,8 +101,8 @@ impl World {
         // One host in turn, because this check computes all totals again.
         let turn = (self.age().as_secs() % self.hosts.len() as u64) as usize;
         let stale =
-            self.hosts.values().nth(turn).and_then(|it| it.replica.as_ref()).filter(|it| !it.are_totals_current());
-        self.oracle.broken.extend(stale.map(|replica| format!("totals are current: not on {:?}", replica.id())));
+            self.hosts.values().nth(turn).and_then(|host| Some((host.id, host.replica.as_ref()?.stale_total()?)));
+        self.oracle.broken.extend(stale.map(|(id, what)| format!("totals are current: on {id:?}, {what}")));
     }
 
     /// Checks that placement does not depend on which nodes are up. The member table and the policies determine the holders, and

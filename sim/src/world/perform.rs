@@ -68,7 +68,9 @@ impl World {
         let Some(host) = self.hosts.get_mut(&id).filter(|host| host.replica.is_some() && host.boot == boot) else {
             return;
         };
-        if host.stalled_until > self.nanos && work.is_write() {
+        if host.stalled_until > self.nanos
+            && (work.is_write() || matches!(work, DiskTask::Output(Output::Adopt { .. })))
+        {
             let until = host.stalled_until;
             self.queue.push(until, ScheduledEvent::DiskTaskDone { slot: slot_of(id), boot, work: Box::new(work) });
             return;

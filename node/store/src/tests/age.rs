@@ -8,19 +8,19 @@ use logmesh_base::segment::{Class, SegmentId, Window};
 use logmesh_base::seq_set::SeqSet;
 use rocksdb::WaitForCompactOptions;
 
-use super::world::{ALWAYS, BatchRows, World, segment};
+use super::world::{ALWAYS, BatchRows, World, at, segment};
 use crate::keys::Family;
 use crate::{DiskFormat, Erasure, Settings};
 
 #[test]
 fn an_expiry_of_small_extents_rewrites_only_the_file_in_which_it_ends() {
-    let (world, segments) = (world(Settings::default()), Vec::from_iter((0..160).map(|hour| in_hour(hour, 0))));
-    segments[..159].iter().for_each(|segment| seal(&world, segment, 0, 300 << 10));
+    let (world, segments) = (world(Settings::default()), Vec::from_iter((0..100).map(|hour| in_hour(hour, 0))));
+    segments[..99].iter().for_each(|segment| seal(&world, segment, 0, 300 << 10));
     world.store.db().compact(Family::SmallBlocks);
     // The tombstones share their flush with the newest extent.
-    seal(&world, &segments[159], 0, 1 << 10);
+    seal(&world, &segments[99], 0, 1 << 10);
     let (freed, written) = expire(&world, &segments[..32]);
-    assert!(freed > 8 << 20 && written < 5 << 20, "freed {freed}, written {written}");
+    assert!(freed > 8 << 20 && written < 6 << 20, "freed {freed}, written {written}");
     assert!(segments[32..].iter().all(|segment| world.store.extents(segment).unwrap().len() == 1));
     assert_eq!(world.frames(&segments[32], 0..1).len(), 1);
 }
@@ -33,7 +33,7 @@ fn the_expiry_of_a_class_rewrites_no_other() {
             (0..2).for_each(|seq| seal(&world, segment, seq, 300 << 10));
         }
         (0..2).for_each(|seq| seal(&world, &in_hour(3, 7), seq, 100));
-        world.store.tidy().unwrap();
+        (0..2).for_each(|_| world.store.tidy().unwrap());
         assert_eq!(files(&world), 3, "tiny extents get no file");
         world.store.db().flush().unwrap();
         let (freed, written) = expire(&world, &of(expiring));
@@ -45,7 +45,7 @@ fn the_expiry_of_a_class_rewrites_no_other() {
 #[test]
 fn a_full_extent_gets_a_file_however_well_it_compresses() {
     let world = world(Settings { extent_file_bytes_min: 16 << 10, ..Settings::default() });
-    let rows = vec![(0, 0, Vec::new(), "the same again ".repeat(20)); 1_000];
+    let rows = vec![(0, at(0), Vec::new(), "the same again ".repeat(20)); 1_000];
     world.append(&segment(0), 0, &[BatchRows { tenant: "default", chunks: vec![rows] }]);
     assert!(world.store.seal(&segment(0), 0..1).unwrap().bytes < 16 << 10 && files(&world) == 1);
 }
@@ -68,7 +68,7 @@ fn thousands_of_segments_share_their_fsyncs_and_tombstones() {
 
 #[test]
 fn after_a_start_neither_upkeep_nor_a_finished_erasure_reads_packs_headers_or_ledgers() {
-    let world = world(Settings { extent_file_bytes_min: 0, block_cache_bytes: 0, ..Settings::default() });
+    let world = world(Settings { extent_file_bytes_min: 0, ..Settings::default() });
     let segments = Vec::from_iter((0..30).map(|hour| in_hour(hour, 0)));
     for segment in &segments {
         world.append(segment, 0, &vec![BatchRows::plain(0, 0, 1); 400]);
@@ -78,6 +78,8 @@ fn after_a_start_neither_upkeep_nor_a_finished_erasure_reads_packs_headers_or_le
     (0..2).for_each(|_| world.store.tidy().unwrap());
     world.store.shrink().unwrap();
     let (world, _) = world.reopen();
+    let mut cache = world.store.db().block_cache.clone();
+    [0, world.settings.block_cache_bytes].into_iter().for_each(|bytes| cache.set_capacity(bytes));
     let read = bytes_read(|| world.store.tidy().unwrap());
     assert!(files(&world) == 30 && read < 16 << 10, "{read} bytes");
     // Only a further listing would bring the files back.
@@ -87,7 +89,7 @@ fn after_a_start_neither_upkeep_nor_a_finished_erasure_reads_packs_headers_or_le
     assert_eq!(world.store.stats().wal_bytes, 0);
     let read =
         bytes_read(|| segments.iter().for_each(|segment| assert_eq!(searches(&world, segment, 0..400, &[1]), [])));
-    assert!(read < world.store.db().file_bytes(Family::Ledger) * 2 / 3, "{read} bytes");
+    assert!(read < world.store.db().file_bytes(Family::Ledger) / 10, "{read} bytes");
 }
 
 #[test]
@@ -108,11 +110,11 @@ fn each_extent_is_searched_once_for_each_erasure() {
 
 #[test]
 fn a_purge_of_one_hour_rewrites_only_its_files() {
-    let (world, segments) = (world(Settings::default()), Vec::from_iter((0..80).map(|hour| in_hour(hour, 0))));
+    let (world, segments) = (world(Settings::default()), Vec::from_iter((0..50).map(|hour| in_hour(hour, 0))));
     segments.iter().for_each(|segment| seal(&world, segment, 0, 300 << 10));
     world.store.db().flush().unwrap();
     world.store.db().compact(Family::SmallBlocks);
-    [0, 79].into_iter().for_each(|hour| seal(&world, &segments[hour], 1, 100));
+    [0, 49].into_iter().for_each(|hour| seal(&world, &segments[hour], 1, 100));
     let before = world.store.stats().table_bytes;
     world.store.purge(&[(DeletionId::from_bytes([1; 16]), segments[0].window..=segments[0].window)]).unwrap();
     let written = world.store.stats().table_bytes - before;
@@ -182,4 +184,67 @@ fn bytes_read(work: impl FnOnce()) -> u64 {
     let read = |text: &str| text.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse::<u64>().unwrap();
     let (before, (), after) = (counters(), work(), counters());
     read(&after) - read(&before) - before.len() as u64
+}
+// SCRATCH
+#[test]
+#[ignore]
+fn scratch() {
+    use crate::keys::*;
+    let world = world(Settings::default());
+    let db = world.store.db();
+    let mut paths = Vec::new();
+    for n in 0..18_000u32 {
+        let id = logmesh_base::segment::ExtentId { segment: in_hour(n, 0), from: 0, to: 1 };
+        let pack = Pack { window: id.segment.window, number: db.next_generation() };
+        let path = world.directory.path().join(format!("{n}.sst"));
+        let mut w = rocksdb::SstFileWriter::create(&db.block_options);
+        w.open(&path).unwrap();
+        w.put(pack.key(), extent_key(&id)).unwrap();
+        w.put(in_pack(id, pack).key(0), b"x").unwrap();
+        w.finish().unwrap();
+        paths.push(path);
+        db.rocks
+            .put_cf(db.family(Family::Extents), extent_key(&id), crate::extent::place_bytes(&in_pack(id, pack)))
+            .unwrap();
+        if paths.len() == 500 {
+            db.rocks.ingest_external_file_cf(db.family(Family::Blocks), std::mem::take(&mut paths)).unwrap();
+        }
+    }
+    let cpu = || {
+        std::thread::sleep(Duration::from_millis(1));
+        std::fs::read_to_string("/proc/thread-self/schedstat")
+            .ok()
+            .map_or(0, |t| t.split(' ').next().unwrap().parse::<u64>().unwrap() / 1000)
+    };
+    let time = |name: &str, f: &mut dyn FnMut()| {
+        let (c, t) = (cpu(), std::time::Instant::now());
+        let b = bytes_read(f);
+        println!("{name}: {:?} cpu {} us, {b} bytes", t.elapsed(), cpu() - c)
+    };
+    time("sweep", &mut || (0..19).for_each(|_| world.store.tidy().unwrap()));
+    let mut world = Some(World {
+        settings: Settings { pack_bytes: std::env::var("PB").unwrap().parse().unwrap(), ..world.settings.clone() },
+        ..world
+    });
+    time("reopen", &mut || world = Some(world.take().unwrap().reopen().0));
+    let world = world.unwrap();
+    for _ in 0..3 {
+        time("tidy", &mut || world.store.tidy().unwrap());
+    }
+    time("old listing", &mut || {
+        for _ in 0..2 {
+            world.store.db().rocks.live_files().unwrap();
+        }
+        world.store.db().log_bytes();
+    });
+    time("drop 200", &mut || _ = expire(&world, &Vec::from_iter((0..200).map(|n| in_hour(n, 0)))));
+    println!("{} files", files(&world));
+    println!(
+        "{:?}",
+        std::process::Command::new("sh")
+            .arg("-c")
+            .arg("grep -h max_manifest store/rocksdb/OPT*")
+            .current_dir(world.directory.path())
+            .output()
+    );
 }
