@@ -37,7 +37,7 @@ fn a_restart_needs_no_ledger_and_the_scrub_remembers_its_checks() {
     let record = |hours: u64| Record { at: now_nanos() - hours * 3_600_000_000_000, line: format!("line {hours}") };
     Protocol::LokiProtobuf.push_well(&node.client(), "month", &Vec::from_iter((0..50).map(record)));
     let is_old = |reply: &Reply| reply.json()["repair"]["oldest_check_seconds_ago"].as_u64() >= Some(3);
-    eventually("the first batches are three seconds old", SHORT_TIMEOUT, || {
+    eventually(SHORT_TIMEOUT, "the first batches are three seconds old", || {
         node.client().get("/logmesh/v1/status").ok().filter(is_old)
     });
     node.terminate();
@@ -45,7 +45,7 @@ fn a_restart_needs_no_ledger_and_the_scrub_remembers_its_checks() {
     node.wait_ready();
     // The node records its own start.
     assert!(node.client().metric("logmesh_store_unsummarized_segments").unwrap() < 5.0);
-    eventually("the node has its last checks", SHORT_TIMEOUT, || {
+    eventually(SHORT_TIMEOUT, "the node has its last checks", || {
         node.client().get("/logmesh/v1/status").ok().filter(is_old)
     });
 }
