@@ -3,6 +3,7 @@
 # install Rust. With the argument `tests`, also installs what the end-to-end tests need; with `web`, `lint` or `bench`, what `make web`, `make lint-scripts` or `make bench` needs.
 # `deb`, `image` and `package-tests` add the tools that build and test the packages; `example-tests`, those that run the examples.
 # `kubernetes-lint` and `kubernetes-tests` add those of `make lint-kubernetes` and `make soak-kubernetes`.
+# Never removes a package. Programs that conflict with others, such as syslog daemons, belong in tests/installed.rs, which only unpacks them.
 set -euo pipefail
 
 missing=()
@@ -36,8 +37,6 @@ if [[ ${1:-} == tests ]]; then
     # tests/clients.rs installs Python clients in a virtual environment.
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     need chromium chromium
-    need syslog-ng syslog-ng-core
-    compgen -G '/usr/lib/syslog-ng/*/libhttp.so' >/dev/null || missing+=(syslog-ng-mod-http)
     need_server prometheus
     need_server prometheus-alertmanager
 fi
@@ -120,7 +119,7 @@ if ((${#missing[@]})); then
     root=()
     if ((EUID != 0)); then
         if ! command -v sudo >/dev/null; then
-            echo "Missing packages. Run as root: apt-get install ${missing[*]}" >&2
+            echo "Missing packages. Run as root: apt-get install --no-remove ${missing[*]}" >&2
             exit 1
         fi
         root=(sudo)
@@ -134,7 +133,7 @@ if ((${#missing[@]})); then
         trap '"${root[@]}" rm -f "$policy"' EXIT
         printf '#!/bin/sh\nexit 101\n' | "${root[@]}" install -m 755 /dev/stdin "$policy"
     fi
-    "${root[@]}" apt-get install -y -qq --no-install-recommends "${missing[@]}" </dev/null
+    "${root[@]}" apt-get install --no-remove -y -qq --no-install-recommends "${missing[@]}" </dev/null
     if ((${#servers[@]})) && command -v systemctl >/dev/null; then
         "${root[@]}" systemctl --quiet disable "${servers[@]}"
         if [[ -d /run/systemd/system ]]; then

@@ -133,12 +133,11 @@ fn syslog_ng_can_push() {
     let text = fs::read_to_string(script("syslog-ng.conf")).unwrap();
     fs::write(&conf, text.replace("LOKI", &mesh.client(0).url(""))).unwrap();
     let at = |name: &str| mesh.directory().join(name);
-    let mut syslog = secure("syslog-ng", &mesh, "push");
+    let mut syslog = secure(installed::syslog_ng(), &mesh, "push");
     syslog.args(["--foreground", "--no-caps", "--cfgfile"]).arg(&conf);
     syslog.arg("--persist-file").arg(at("persist")).arg("--pidfile").arg(at("pid")).arg("--control").arg(at("control"));
     let child = syslog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
-    let mut child =
-        child.unwrap_or_else(|error| panic!("syslog-ng does not start ({error}): deploy/setup.sh tests installs it"));
+    let mut child = child.expect("syslog-ng starts");
     let mut lines = child.stdin.take().unwrap();
     (0..25).for_each(|number| writeln!(lines, "host kernel: line {number:02} of Zürich").unwrap());
     lines.flush().unwrap();

@@ -20,7 +20,7 @@ use writers::Writer;
 #[test]
 fn kills_neither_lose_nor_repeat_a_line() {
     let _turn = Weight::Alone.turn();
-    let Some(host) = Host::with_tools(&["journalctl", "logrotate", "conmon", "syslog-ng"]) else { return };
+    let Some(host) = Host::with_tools(&["journalctl", "logrotate", "conmon"]) else { return };
     let writers = vec![
         writers::journal(&host),
         writers::rotated(&host, "create"),

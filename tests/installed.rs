@@ -55,14 +55,37 @@ pub(crate) fn mcp_node() -> PathBuf {
     npm("clients-mcp-node", &["@modelcontextprotocol/sdk@1.32.2"])
 }
 
-/// Returns a directory with the files of the packages in [`RSYSLOG`]. Installing them would remove syslog-ng.
+/// Returns a directory with the files of the packages in [`RSYSLOG`].
 pub(crate) fn rsyslog() -> PathBuf {
-    install("clients-rsyslog", RSYSLOG, |directory| {
-        let script = r#"apt-get download "$@" || { apt-get update; apt-get download "$@"; }
-            for package in *.deb; do dpkg --extract "$package" .; done"#;
-        let mut shell = Command::new("sh");
-        run(shell.args(["-ec", script, "sh"]).args(RSYSLOG).current_dir(directory), "run apt-get update as root");
-    })
+    install("clients-rsyslog", RSYSLOG, |directory| unpack(directory, RSYSLOG))
+}
+
+/// Returns a program that runs syslog-ng with the modules in [`SYSLOG_NG`].
+pub(crate) fn syslog_ng() -> PathBuf {
+    let directory = install("clients-syslog-ng", SYSLOG_NG, |directory| {
+        unpack(directory, SYSLOG_NG);
+        let script = r#"#!/bin/sh
+            root=${0%/*} system=$(uname -m)-linux-gnu
+            export LD_LIBRARY_PATH="$root/usr/lib/syslog-ng:$root/usr/lib/$system:$root/lib/$system"
+            exec "$root/usr/sbin/syslog-ng" --module-path "$root"/usr/lib/syslog-ng/[0-9]* "$@""#;
+        // A file that this process writes cannot be executed while a child of another test has inherited it.
+        let write = ["-ec", r#"printf '%s\n' "$0" >syslog-ng; chmod +x syslog-ng"#, script];
+        run(Command::new("sh").args(write).current_dir(directory), "is the target directory writable?");
+    });
+    directory.join("syslog-ng")
+}
+
+/// Unpacks Debian's packages, and those of their dependencies that the host lacks. Installing a syslog daemon would remove
+/// that of the host.
+fn unpack(directory: &Path, packages: &[&str]) {
+    let script = r#"download() {
+            plan=$(apt-get --simulate --no-install-recommends install "$@") &&
+                apt-get download "$@" $(echo "$plan" | awk '$1 == "Inst" { print $2 }')
+        }
+        download "$@" || { apt-get update; download "$@"; }
+        for package in *.deb; do dpkg --extract "$package" .; rm "$package"; done"#;
+    let mut shell = Command::new("sh");
+    run(shell.args(["-ec", script, "sh"]).args(packages).current_dir(directory), "run apt-get update as root");
 }
 
 fn npm(name: &str, packages: &[&str]) -> PathBuf {
@@ -115,5 +138,7 @@ const NODE: &[&str] =
     &["pino@10.4.0", "pino-loki@3.0.0", "winston@3.19.0", "winston-loki@6.1.7", "@fluent-org/logger@1.0.10"];
 /// rsyslog with its modules and its own libraries.
 const RSYSLOG: &[&str] = &["rsyslog", "rsyslog-gnutls", "rsyslog-elasticsearch", "libestr0", "libfastjson4"];
+/// syslog-ng with its module for HTTP.
+const SYSLOG_NG: &[&str] = &["syslog-ng-core", "syslog-ng-mod-http"];
 /// Drives Debian's Chromium, checks the page's accessibility, and signs people in.
 const BROWSER: &[&str] = &["playwright-core@1.66.1", "axe-core@4.14.1", "oidc-provider@8.8.1"];

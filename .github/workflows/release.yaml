@@ -51,7 +51,7 @@ jobs:
       - name: Install the package and find a line of the journal
         timeout-minutes: 5
         run: |
-          sudo apt-get install --yes ./dist/*.deb
+          sudo apt-get install --no-remove --yes ./dist/*.deb
           logger release-check
           until logmesh query '{job="systemd-journal"} |= "release-check"' | grep release-check; do sleep 1; done
       - name: Build and run the image

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::host::{Host, Process};
+use crate::installed;
 
 /// A program, and the streams in which its lines arrive.
 pub(crate) struct Writer<'a> {
@@ -68,8 +69,8 @@ pub(crate) fn syslog(host: &Host) -> Writer<'_> {
     let log = host.path("srv/syslog.log");
     let route = format!("source {{ stdin(flags(no-parse)); }}; destination {{ file({log:?} create-dirs(yes)); }};");
     host.append("syslog.conf", &format!("@version: current\nlog {{ {route} flags(flow-control); }};\n"));
-    let mut daemon =
-        host.spawn("syslog-ng -F --no-caps -f $PWD/syslog.conf -R $PWD/persist -p $PWD/pid -c $PWD/control");
+    let flags = "-F --no-caps -f $PWD/syslog.conf -R $PWD/persist -p $PWD/pid -c $PWD/control";
+    let mut daemon = host.spawn(&format!("{:?} {flags}", installed::syslog_ng()));
     Writer::new("syslog file: syslog-ng", &format!("{{filename={log:?}}}"), move |lines| daemon.write(lines))
 }
 

@@ -191,7 +191,7 @@ fn rsyslog(directory: &Path, example: &str) -> Command {
 
 fn syslog_ng(directory: &Path, example: &str) -> Command {
     let text = format!("@version: 3.38\nsource s_src {{ stdin(flags(no-parse)); }};\n{example}");
-    let mut command = Command::new("syslog-ng");
+    let mut command = Command::new(installed::syslog_ng());
     command.args(["--foreground", "--no-caps", "--cfgfile"]).arg(write(directory, "conf", &text));
     for name in ["persist-file", "pidfile", "control"] {
         command.arg(format!("--{name}")).arg(directory.join(name));
