@@ -1,6 +1,8 @@
 //! Upgrades a mesh from each release to this one, one node at a time, and then downgrades one node. Clients push and
 //! query all the time. Also checks which disk format a new node writes, and what an old node gets.
 
+mod saved;
+
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Mutex, PoisonError};
 
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_store::{ScanRequest, Settings, Store};
+use logmesh_store::{DiskFormat, ScanRequest, Settings, Store};
 use serde_json::json;
 
 use crate::damage::wait_sealed;
@@ -19,9 +21,18 @@ use crate::harness::{
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
+fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_be52001() {
+    let _turn = Weight::Alone.turn();
+    let (mesh, records) = upgrade(&release_binary("be52001"), DiskFormat::Six);
+    check_shared_features(&mesh, records);
+    check_views_and_alerts(&mesh);
+}
+
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
 fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_393e3fe() {
     let _turn = Weight::Alone.turn();
-    let (mesh, records) = upgrade(&release_binary("393e3fe"), true);
+    let (mesh, records) = upgrade(&release_binary("393e3fe"), DiskFormat::Six);
     check_shared_features(&mesh, records);
     check_views_and_alerts(&mesh);
     check_older_words(&mesh);
@@ -31,7 +42,7 @@ fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_393e3fe() {
 #[ignore = "builds a release; run by `make soak`"]
 fn pushes_and_answers_stay_correct_during_a_rolling_upgrade() {
     let _turn = Weight::Alone.turn();
-    let (mesh, records) = upgrade(&release_binary("d5ca4a2"), false);
+    let (mesh, records) = upgrade(&release_binary("d5ca4a2"), DiskFormat::Five);
     check_shared_features(&mesh, records);
     check_words(&mesh, records);
 }
@@ -40,7 +51,7 @@ fn pushes_and_answers_stay_correct_during_a_rolling_upgrade() {
 #[ignore = "builds a release; run by `make soak`"]
 fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_the_first_release() {
     let _turn = Weight::Alone.turn();
-    let (mesh, records) = upgrade(&release_binary("d39dcb6"), false);
+    let (mesh, records) = upgrade(&release_binary("d39dcb6"), DiskFormat::Two);
     check_new_features(&mesh, records);
 }
 
@@ -48,14 +59,14 @@ fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_the_first_relea
 #[ignore = "builds a release; run by `make soak`"]
 fn a_new_node_writes_the_format_that_old_members_read() {
     let _turn = Weight::Alone.turn();
-    check_new_node(release_binary("d5ca4a2"), "logmesh store 5\n");
+    check_new_node(release_binary("d5ca4a2"), DiskFormat::Five);
 }
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn a_new_node_writes_the_format_that_members_of_the_first_release_read() {
     let _turn = Weight::Alone.turn();
-    check_new_node(release_binary("d39dcb6"), "logmesh store 2\n");
+    check_new_node(release_binary("d39dcb6"), DiskFormat::Two);
 }
 
 #[test]
@@ -76,12 +87,20 @@ fn a_node_of_the_first_release_gets_all_records_of_a_mesh_with_the_current_forma
 #[ignore = "builds a release; run by `make soak`"]
 fn new_nodes_and_nodes_of_393e3fe_join_each_other() {
     let _turn = Weight::Alone.turn();
-    check_new_node(release_binary("393e3fe"), "logmesh store 6\n");
+    check_new_node(release_binary("393e3fe"), DiskFormat::Six);
     check_old_node(release_binary("393e3fe"));
 }
 
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
+fn new_nodes_and_nodes_of_be52001_join_each_other() {
+    let _turn = Weight::Alone.turn();
+    check_new_node(release_binary("be52001"), DiskFormat::Six);
+    check_old_node(release_binary("be52001"));
+}
+
 /// Adds a new node to a mesh of a release, and then downgrades it.
-fn check_new_node(release: PathBuf, format: &str) {
+fn check_new_node(release: PathBuf, format: DiskFormat) {
     let mut mesh = Mesh::start_release(1, &release, &[]);
     mesh.nodes.push(mesh.plan("b").set("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s").start());
     mesh.wait_met();
@@ -104,7 +123,7 @@ fn check_old_node(release: PathBuf) {
     mesh.wait_met();
     Protocol::LokiJson.push_well(&mesh.client(0), "kept", &pushed[PUSH_RECORDS..]);
     mesh.wait_converged(LONG_TIMEOUT);
-    assert_eq!(disk_format(&mesh.nodes[0]), "logmesh store 6\n");
+    assert_eq!(disk_format(&mesh.nodes[0]), DiskFormat::PRESENT);
     mesh.nodes[0].terminate();
     find_all(&mesh.client(1), KEPT).assert_has(pushed.iter().map(|record| record.line.as_str()));
 }
@@ -139,11 +158,11 @@ fn the_first_node_of_a_new_mesh_has_the_current_format_before_its_seeds_answer()
     let directory = tempfile::tempdir().expect("a temporary directory can be created");
     let node = NodePlan { seeds: vec![free_address().to_string()], ..NodePlan::new(directory.path(), "a") }.start();
     node.wait_unready("looking for the other nodes");
-    assert_eq!(disk_format(&node), "logmesh store 6\n");
+    assert_eq!(disk_format(&node), DiskFormat::PRESENT);
 }
 
 /// Returns a mesh in which only node c runs `previous`, and the number of records in it.
-fn upgrade(previous: &Path, has_format_6: bool) -> (Mesh, usize) {
+fn upgrade(previous: &Path, format: DiskFormat) -> (Mesh, usize) {
     // Extents are small, so that each release seals extents that nodes with the other release must accept.
     let mut mesh = Mesh::start_release(3, previous, &[("LOGMESH_STORE_SEAL_BYTES", "256KiB")]);
     let load = Load::new(&mesh);
@@ -157,7 +176,7 @@ fn upgrade(previous: &Path, has_format_6: bool) -> (Mesh, usize) {
             restart_as(&mut mesh, at, binary.map(Path::to_owned));
             load.wait_pushed(PUSHED_BETWEEN);
             for node in &mesh.nodes {
-                assert_eq!(disk_format(node) == "logmesh store 6\n", has_format_6, "the way back is open");
+                assert_eq!(disk_format(node), format, "the way back is open");
             }
         }
     });
@@ -199,7 +218,7 @@ fn check_shared_features(mesh: &Mesh, records: usize) {
     }
 }
 
-/// Node c runs 393e3fe. Each release sees the views of the other, and the alerts of its rules.
+/// Node c runs 393e3fe or later. Each release sees the views of the other, and the alerts of its rules.
 fn check_views_and_alerts(mesh: &Mesh) {
     for (from, to, name) in [(0, 2, "FromNew"), (2, 0, "FromOld")] {
         let post = |path: &str, body: &str| mesh.client(from).post(path, &[], body.as_bytes()).expect("it answers");
@@ -270,8 +289,11 @@ fn accepted_times(data: &Path) -> Vec<Option<Timestamp>> {
     times
 }
 
-fn disk_format(node: &Node) -> String {
-    std::fs::read_to_string(node.plan.data.join("store/FORMAT")).expect("a store has a format file")
+/// Returns the format that a node writes.
+pub(crate) fn disk_format(node: &Node) -> DiskFormat {
+    let text = std::fs::read_to_string(node.plan.data.join("store/FORMAT")).expect("a store has a format file");
+    let number = text.strip_prefix("logmesh store ").and_then(|number| number.trim_end().parse().ok());
+    number.and_then(DiskFormat::of_number).unwrap_or_else(|| panic!("unknown format: {text}"))
 }
 
 /// Stops a node cleanly and restarts it with another binary, as an operator would.

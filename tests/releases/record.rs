@@ -53,10 +53,11 @@ fn write_sample(binary: &Path, release: &Path) -> Vec<String> {
         assert!(has_pack(&session.directory().join("a")), "the restore has written no pack");
     }
     session.restart(&[]);
+    supported(&mut session, "FORWARD web $key");
     push(&mut session, 2);
     let segments = &session.status()["segments"];
     assert_ne!(segments["batches"], segments["sealed_batches"]);
-    session.save(release);
+    session.save(release, &push_call("edge", "shop", (0..RECORDS).map(|nth| entry("shop", 3, nth)).collect()));
     questions
 }
 
@@ -94,9 +95,12 @@ fn push(session: &mut Session, run: u64) {
 }
 
 fn push_stream(session: &mut Session, tenant: &str, app: &str, values: Vec<Value>) {
+    assert_eq!(session.call(&push_call(tenant, app, values)).unwrap().status, 204);
+}
+
+fn push_call(tenant: &str, app: &str, values: Vec<Value>) -> String {
     let body = json!({ "streams": [{ "stream": { "app": app, "owner": tenant }, "values": values }] });
-    let call = format!("POST /loki/api/v1/push X-Scope-OrgID:{tenant} Content-Type:application/json '<{body}'");
-    assert_eq!(session.call(&call).unwrap().status, 204);
+    format!("POST /loki/api/v1/push X-Scope-OrgID:{tenant} Content-Type:application/json '<{body}'")
 }
 
 /// Returns one record per second, in logfmt with metadata, in JSON, or in plain text.

@@ -10,6 +10,7 @@
 //! | `SEND TEXT` | sends the text to the node's GELF socket |
 //! | `SEAL` | waits until all nodes have sealed everything |
 //! | `AWAIT TEXT CALL` | repeats the call until its answer contains the text, or is a 404 |
+//! | `FORWARD NAME [KEY]` | starts a forwarder, and waits until it has reached the node; it runs until the node restarts |
 //! | `KILL` | kills the peer that started last, and waits until the node notices |
 //!
 //! `$name` in a call is the latest value of a field in [`REMEMBERED`]. `$release` is the directory of the release, and
@@ -27,12 +28,14 @@ use tempfile::TempDir;
 
 use super::call::{self, Outcome};
 use crate::clocks::faketime;
+use crate::forwarders::harness::{start_forwarder, url_of};
 use crate::harness::{LONG_TIMEOUT, Node, NodePlan, eventually, free_address};
 
 /// The node `a` and its peers.
 pub(super) struct Session {
     node: Option<Node>,
     peers: Vec<Node>,
+    forwarders: Vec<Node>,
     variables: BTreeMap<String, String>,
     binary: PathBuf,
     /// The settings that the release has.
@@ -49,7 +52,8 @@ impl Session {
         let settings = fs::read_to_string(release.join("settings.toml")).unwrap().parse().unwrap();
         let paths = [("release", release), ("temporary", directory.path())];
         let variables = paths.map(|(name, path)| (name.to_owned(), path.display().to_string())).into();
-        Self { node: None, peers: Vec::new(), variables, binary: binary.to_owned(), settings, minute: 0, directory }
+        let (peers, forwarders, binary) = (Vec::new(), Vec::new(), binary.to_owned());
+        Self { node: None, peers, forwarders, variables, binary, settings, minute: 0, directory }
     }
 
     /// Starts a node with a copy of the release's data.
@@ -65,7 +69,7 @@ impl Session {
 
     /// Stops the node if it runs, and starts it with those of these settings that the release has.
     pub(super) fn restart(&mut self, settings: &[(&str, &str)]) {
-        if let Some(mut node) = self.node.take() {
+        for mut node in self.forwarders.drain(..).chain(self.node.take()) {
             assert!(node.terminate().success(), "{}", node.log());
             node.assert_no_panic();
         }
@@ -110,6 +114,7 @@ impl Session {
             "TAIL" => outcome = call::tail(&self.node().client(), &words[1..]),
             "SEND" => self.send(&words[1]),
             "SEAL" => self.wait_sealed(),
+            "FORWARD" => self.start_forwarder(&words[1], words.get(2)),
             "KILL" => self.kill_peer(),
             _ => outcome = call::request(&self.node().client(), self.admin_token().as_ref(), words),
         }
@@ -155,13 +160,18 @@ impl Session {
     }
 
     /// Kills the node, so that its latest batches exist only in the write-ahead log, and writes `data.tar.gz`.
-    pub(super) fn save(mut self, release: &Path) {
+    /// Forwarders get the push `unsent` after that, and are killed, too.
+    pub(super) fn save(mut self, release: &Path, unsent: &str) {
         self.node.take().unwrap().kill9();
+        for forwarder in &mut self.forwarders {
+            assert_eq!(call::request(&forwarder.client(), None, &call::words(unsent)).status, 204);
+            forwarder.kill9();
+        }
         let mut tar = Command::new("tar");
         // RocksDB's text logs name paths of the machine.
         tar.args(["--exclude=LOG*", "--sort=name", "--numeric-owner", "--owner=0", "--group=0", "--mtime=@0", "-czf"]);
         tar.arg(release.join("data.tar.gz"));
-        tar.args(["a", "archive", "backup"].into_iter().filter(|name| self.directory().join(name).exists()));
+        tar.args(["a", "archive", "backup", "web"].into_iter().filter(|name| self.directory().join(name).exists()));
         assert!(tar.current_dir(self.directory.path()).status().unwrap().success());
     }
 
@@ -212,6 +222,19 @@ impl Session {
         }
     }
 
+    fn start_forwarder(&mut self, name: &str, key: Option<&String>) {
+        let mut plan = NodePlan::new(self.directory(), name);
+        (plan.binary, plan.settings) = (Some(self.binary.clone()), self.clock());
+        if let Some(key) = key {
+            let file = self.directory().join("enrolment.key");
+            fs::write(&file, key).unwrap();
+            plan = plan.set("LOGMESH_FORWARD_KEY_FILE", file.to_str().unwrap());
+        }
+        // The node has another port in each run.
+        let plan = plan.set("LOGMESH_FORWARD_TO", &url_of(&self.node().plan)).set("LOGMESH_FORWARD_DISCOVER", "false");
+        self.forwarders.push(start_forwarder(plan));
+    }
+
     fn kill_peer(&mut self) {
         let mut peer = self.peers.pop().unwrap();
         peer.kill9();
@@ -249,7 +272,7 @@ impl Session {
 impl Drop for Session {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            self.node.iter().chain(&self.peers).for_each(Node::assert_no_panic);
+            self.node.iter().chain(&self.peers).chain(&self.forwarders).for_each(Node::assert_no_panic);
         }
     }
 }
@@ -260,4 +283,4 @@ pub(super) const SEAL_SOON: (&str, &str) = ("store.seal_after_quiet", "1s");
 /// The minute after noon in which a sample is opened. It was written in the minutes before.
 const OPENED_MINUTE: u32 = 10;
 /// The fields of answers that become variables.
-const REMEMBERED: [&str; 4] = ["address", "id", "request_id", "token"];
+const REMEMBERED: [&str; 5] = ["address", "id", "key", "request_id", "token"];
