@@ -5,6 +5,7 @@
 mod harness;
 use harness::installed;
 
+mod aged;
 mod alerts;
 mod allocator;
 mod archive;

@@ -7,6 +7,9 @@ SOAKS := $(shell sed -n 's/^\(soak-[a-z0-9-]*\):.*/\1/p' tests/soak.mk) bench-ar
 
 soak: $(SOAKS) ## run all of this group and four benchmarks, which takes hours
 
+soak-aged: setup ## upgrade, restart, heal, erase and restore a mesh with a month of data (tests/aged.rs lists its variables)
+	$(MEASURE) aged:: -- --ignored --nocapture
+
 soak-alerts: setup-tests ## kill nodes 20 times while Alertmanager and Prometheus receive alerts and samples
 	LOGMESH_TEST_ALERT_KILLS=20 $(E2E) alerts::kills:: -- --nocapture
 

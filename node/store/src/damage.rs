@@ -2,11 +2,13 @@
 //! records. Compiled only for tests.
 
 mod files;
+mod forged;
 mod search;
 
 use logmesh_base::segment::{ExtentId, SegmentId, Window};
 use rocksdb::WriteBatch;
 
+pub use self::forged::Forged;
 pub use self::search::{Form, search};
 use crate::error::{ReadError, SealError, WriteError};
 use crate::extent::pieces;
