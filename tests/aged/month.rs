@@ -87,7 +87,7 @@ fn seal(segment: SegmentId) -> [Forged; 2] {
     let mut metadata = Vec::new();
     put_metadata(&mut metadata, DETECTED_LEVEL, "info");
     let batch = |seq: u32| {
-        // The records are at the end of their hour. So none expires within 59 minutes after the hour before.
+        // The records are at the end of their hour. So none expires within 48 minutes after the hour before.
         let time = segment.window.end().saturating_sub(Duration::from_millis(100) * (BATCHES - seq));
         let user = if seq == 0 && has_leaver(segment.part) { LEAVER } else { ["ann", "bob", "eve"][seq as usize % 3] };
         let mut chunk = ChunkWriter::new();

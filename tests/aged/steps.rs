@@ -136,7 +136,8 @@ fn erase(site: &mut Site) -> Outcome {
 fn expire(site: &mut Site) -> Outcome {
     let before = site.month.segments();
     site.month.expired_hours = HOURS / 5;
-    let minutes = (now_nanos() / 1_000_000_000 - site.month.second_of(site.month.expired_hours)) / 60 - 1;
+    // Nodes keep a segment ten minutes longer, because their clocks may differ.
+    let minutes = (now_nanos() / 1_000_000_000 - site.month.second_of(site.month.expired_hours)) / 60 - 11;
     let dropped = |site: &Site| site.nodes.iter().filter_map(|node| node.client().metric(DROPPED)).sum::<f64>() as u64;
     let wanted = dropped(site) + (before - site.month.segments()) * site.nodes.len().min(COPIES) as u64;
     site.command(0, &["set", "mesh.retention", &format!("{minutes}m"), "--yes"])?;

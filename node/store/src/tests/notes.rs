@@ -23,8 +23,8 @@ fn the_time_of_acceptance_survives_sealing_and_packing() {
         assert_eq!((times(&world, ALWAYS), world.frames(&segment(0), 0..4)), (expected(true), frames.clone()));
     }
     let db = world.store.db();
-    let windows = db.block_files().unwrap();
-    let files: Vec<_> = windows.into_values().flatten().collect();
+    db.list_files(&mut db.packing.lock()).unwrap();
+    let files: Vec<_> = db.packing.lock().files.values().map(|(file, _)| *file).collect();
     assert_eq!(db.merge(segment(0).window, &files), Ok(1));
     let world = world.reopen().0;
     assert_eq!(times(&world, ALWAYS), expected(true));
