@@ -54,6 +54,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::maybe_done;
 use logmesh_protocol::replica::Input;
 use logmesh_runtime::config::Config;
 use logmesh_runtime::mesh::NodeState;
@@ -81,7 +82,7 @@ pub enum Ended {
 /// starts only with `rejoin`.
 pub async fn run(config: Config, rejoin: bool) -> Result<Ended, RunError> {
     // One future serves both phases, so that no signal is lost between them.
-    let mut stop = pin!(wait_for_signal());
+    let mut stop = pin!(maybe_done(wait_for_signal()));
     match start::start(config, rejoin, &mut stop).await? {
         Some(node) => supervise(node, stop).await,
         None => Ok(Ended::Stopped),

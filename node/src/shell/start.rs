@@ -1,5 +1,6 @@
 //! Starts the parts of a node in order, and stops them in the opposite order.
 
+use futures::FutureExt;
 use logmesh_protocol::config::AfterLeave;
 use logmesh_protocol::id::Boot;
 use logmesh_protocol::replica::Replica;
@@ -61,10 +62,11 @@ impl Running {
 }
 
 /// Starts a node. Outside pods, a node that has left starts only with `rejoin`. Returns `None` if `stop` ends a standby.
+/// Once `stop` is ready, it must stay so.
 pub(super) async fn start(
     mut config: Config,
     rejoin: bool,
-    stop: impl Future<Output = ()>,
+    mut stop: impl Future<Output = ()> + Unpin,
 ) -> Result<Option<Running>, RunError> {
     let exposure = Exposure::of(&config.own).ok_or(RunError::Exposed { address: config.own.http })?;
     if config.is_forwarder() {
@@ -78,9 +80,13 @@ pub(super) async fn start(
     let (oidc, files) = (Oidc::start(&config.own.oidc, &jobs)?, TokenFiles::start(&config.own.token_files, &jobs)?);
     let ((descriptors, settings), copy) = (divide_resources(&mut config)?, config.clone());
     let holder = Holder::start(&config);
-    let Turn::Free(probes) = standby::wait(&config, tls.clone(), holder.as_ref(), stop).await? else { return Ok(None) };
+    let Turn::Free(probes) = standby::wait(&config, tls.clone(), holder.as_ref(), &mut stop).await? else {
+        return Ok(None);
+    };
     let opened = tokio::task::spawn_blocking(move || open(&copy, settings)).await;
     let (store, identity, recovered, contacts, changes) = opened.expect("opening does not panic")?;
+    // The first poll installs the handlers of signals. Without them, SIGTERM would kill a node that has reported to be ready.
+    stop.now_or_never();
     let admin = exposure.apply(&config.own.data).map_err(RunError::AdminToken)?;
     let node = identity.node();
     let after_leave = after_leave(&config, recovered.has_left(node), rejoin)?;
