@@ -81,7 +81,10 @@ pub(crate) fn family_options(family: Family, settings: &Settings, cache: &Cache)
     if matches!(family, Family::Ledger | Family::Extents | Family::SmallBlocks) {
         options.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
         // An expiry rewrites the rest of the file in which it ends.
-        options.set_target_file_size_base(if family == Family::SmallBlocks { 4 << 20 } else { 16 << 20 });
+        let file_bytes = if family == Family::SmallBlocks { 4 << 20 } else { 16 << 20 };
+        options.set_target_file_size_base(file_bytes);
+        // RocksDB splits a file with old and new keys only if it spans more than this. Otherwise, it rewrites all between them.
+        options.set_max_compaction_bytes(3 * file_bytes);
     }
     options.set_block_based_table_factory(&table);
     options
