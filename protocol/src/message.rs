@@ -424,15 +424,15 @@ mod tests {
     #[test]
     fn unknown_versions_are_rejected() {
         let mut bytes = encode(4, &Message::MembersKnown { digest: [5; 16] }).unwrap().to_vec();
-        for found in [0, 2, 7, 255] {
+        for found in [0, 2, 8, 255] {
             bytes[0] = found;
-            assert_eq!(decode(&bytes), Err(DecodeError::Version { found, known: 6 }));
+            assert_eq!(decode(&bytes), Err(DecodeError::Version { found, known: 7 }));
         }
     }
 
     proptest! {
         #[test]
-        fn noise_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200), version in 3u8..=6, tag in 0u8..21) {
+        fn noise_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200), version in 3u8..=7, tag in 0u8..23) {
             let _ = decode(&bytes);
             let _ = decode(&[&[version, tag], &bytes[..]].concat());
         }

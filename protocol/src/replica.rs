@@ -316,7 +316,7 @@ impl Replica {
         self.disk.tick(&mut self.context);
         self.push.tick(scope!(self));
         self.fetches.tick(&self.context);
-        self.refill.tick(Scope::facts(scope!(self)), &self.fetches);
+        self.refill.tick(scope!(self).facts(), &self.fetches);
         self.tick_expiry();
         self.seals.tick(scope!(self), &self.receiving);
         self.tick_scrub();

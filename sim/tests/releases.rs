@@ -52,7 +52,7 @@ fn check_upgrade(release: Versions) {
 
 #[test]
 fn nodes_without_a_common_version_refuse_each_other_and_say_so() {
-    let next = Versions::new(7, 8).unwrap();
+    let next = Versions::new(8, 9).unwrap();
     let mut world = mesh(&[Versions::PRESENT, Versions::PRESENT, Versions::PRESENT]);
     write(&mut world, 5);
     world.crash(2);

@@ -72,12 +72,11 @@ pub(super) fn assemble(components: Components) -> Assembled {
     mesh.set_relay(super::relay::sender(net.clone(), seen.clone()));
     let settings = Arc::new(SharedSettings::new(settings, (store.clone(), gossip.clone(), mesh.clone())));
     let limiter = Arc::new(Limiter::new(&config, policies.watch(), metrics.clone()));
-    let archive = Archive::new(&config.archive, &policies).map(Arc::new);
+    let (archive, scans) = (Archive::new(&config.archive, &policies).map(Arc::new), config.memory().scans);
     let admission = Admission::new(config.query.concurrency as usize, config.query.memory_max);
     let local = Local::new(mesh.clone(), store.clone(), limiter.clone(), feed.clone(), deleted.clone());
     let cache = Cache::new(config.query.cache_max, &deleted.borrow().masks, metrics.cache.clone());
-    let local = local.with_archive(archive.clone()).with_cache(cache);
-    let local = local.with_scan_bytes(config.memory().scans).within(admission.budget());
+    let local = local.with_archive(archive.clone()).with_cache(cache).with_scan_bytes(scans).within(admission.budget());
     let coordinator = Coordinator {
         node,
         mesh: mesh.clone(),

@@ -114,6 +114,7 @@ const JOBS: &[&str] = &[
     "requests",
     "retention",
     "ruler",
+    "summaries",
     "tidy",
     "usage",
     "watchdog",

@@ -21,8 +21,10 @@ use crate::time::Instant;
 pub(super) struct Totals {
     contents: OnceLock<Contents>,
     placed: OnceLock<Placed>,
-    shared: OnceLock<Box<[(NodeId, Arc<Shared>)]>>,
+    shared: OnceLock<SharedByPeer>,
 }
+
+type SharedByPeer = Box<[(NodeId, Arc<Shared>)]>;
 
 /// What this node has of a window.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -148,7 +150,7 @@ impl Placed {
     }
 }
 
-fn shared_in(facts: Facts<'_>, window: Window) -> Box<[(NodeId, Arc<Shared>)]> {
+fn shared_in(facts: Facts<'_>, window: Window) -> SharedByPeer {
     let mut by_peer: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
     for (id, segment) in facts.segments.in_window(window) {
         let peers = facts.holders(id, segment).iter().filter(|node| **node != facts.context.id);

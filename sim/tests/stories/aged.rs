@@ -100,5 +100,5 @@ fn aged(nodes: u16, segments: usize, config: &Config) -> World {
 
 fn repair(world: &World, index: u16) -> RepairStatus {
     let host = &world.hosts[&node(index)];
-    host.replica.as_ref().unwrap().repair_status(host.now(world.nanos))
+    host.replica.as_ref().expect("the node runs").repair_status(host.now(world.nanos))
 }

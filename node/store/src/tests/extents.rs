@@ -327,8 +327,9 @@ fn dropping_a_segment_keeps_its_neighbours() {
 }
 
 #[test]
-fn files_without_a_header_are_deleted_at_the_next_start() {
-    let world = World::with(Settings { disk_reserve_bytes: 0, extent_file_bytes_min: 0, ..Settings::default() });
+fn files_without_a_header_are_deleted_after_the_next_start() {
+    let settings = Settings { disk_reserve_bytes: 0, extent_file_bytes_min: 0, ..Settings::default() };
+    let world = World::with(Settings { pack_after: std::time::Duration::ZERO, ..settings });
     world.append(&segment(0), 0, &plain(4));
     world.store.seal(&segment(0), 0..2).unwrap();
     let db = world.store.db();
@@ -344,6 +345,7 @@ fn files_without_a_header_are_deleted_at_the_next_start() {
     };
     assert_eq!(files(&world), 3);
     let (world, _) = world.reopen();
+    world.store.tidy().unwrap();
     assert_eq!(files(&world), 1);
     assert_eq!(world.frames(&segment(0), 0..4).len(), 4);
 }

@@ -11,7 +11,7 @@ use crate::{Settings, Store};
 #[test]
 fn a_new_store_starts_in_the_current_format() {
     let world = new_store();
-    assert_eq!(format(&world), 6);
+    assert_eq!(format(&world), 7);
     assert_eq!(seal(&world).header.layout().version, 5);
 }
 
