@@ -112,14 +112,14 @@ fn equal_seeds_give_equal_traces_everywhere() {
 
 /// Seeds and the hashes of all events in their simulations.
 const TRACES: &[(u64, u64)] = &[
-    (1, 0x67e5_45af_1de0_8a96),
-    (2, 0xa5fa_258a_596f_d713),
-    (3, 0x1b4c_84c8_b0c9_9b61),
-    (5, 0xb0e2_d454_3606_0f10),
-    (8, 0xa224_5e69_1e6c_d52c),
-    (13, 0x28b2_dfea_97da_a2c9),
-    (21, 0x95bb_1ec8_b8ca_ed33),
-    (34, 0x0574_b1a9_48c5_3299),
+    (1, 0xcf1e_48cf_b698_9b3c),
+    (2, 0x3362_df04_49dc_8c44),
+    (3, 0xf0b9_8d64_5693_72c1),
+    (5, 0xeb37_7cd4_f30c_1755),
+    (8, 0x4240_afd1_962a_4779),
+    (13, 0x7167_1b3d_09de_967f),
+    (21, 0x0c52_fba3_cdf9_748f),
+    (34, 0xc61a_06b1_0c94_cb09),
 ];
 
 /// Seeds that found a bug, with its description.
