@@ -316,7 +316,8 @@ impl Replica {
         self.disk.tick(&mut self.context);
         self.push.tick(scope!(self));
         self.fetches.tick(&self.context);
-        self.refill.tick(scope!(self).facts(), &self.fetches);
+        let scope = scope!(self);
+        self.refill.tick(scope.facts(), &self.fetches);
         self.tick_expiry();
         self.seals.tick(scope!(self), &self.receiving);
         self.tick_scrub();

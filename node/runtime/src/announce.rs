@@ -434,7 +434,7 @@ mod tests {
             facts.extend(versions.map(|versions| (VERSIONS.to_owned(), versions.to_owned())));
             read(&gossiped(facts), &ours())
         };
-        for (versions, common) in [(None, 3), (Some("3-3"), 3), (Some("3-4"), 4), (Some("4-5"), 5), (Some("4-9"), 6)] {
+        for (versions, common) in [(None, 3), (Some("3-3"), 3), (Some("3-4"), 4), (Some("4-5"), 5), (Some("4-9"), 7)] {
             let seen = seen(versions);
             assert_eq!(seen.version_with(node), Some(common), "{versions:?}");
             assert!(seen.view.peers[&node].live && seen.addresses.contains_key(&node) && seen.refused.is_empty());

@@ -9,7 +9,6 @@ use super::Replica;
 use super::context::Timer;
 use super::expiry::is_past;
 use super::interface::{Append, DiskState, Event, Output, Purpose, StoreFailure, StoredBatch};
-use super::scope::Scope;
 use super::serve::Request;
 use super::show::seek_quarantined;
 use crate::batch::BatchFrame;
@@ -252,8 +251,9 @@ impl Replica {
         }
         self.push.send(scope!(self), &self.journal);
         self.receiving.tell(&mut self.context, &self.segments);
+        let scope = scope!(self);
         match self.disk.is_writable() {
-            true => self.fetches.fetch_queued(Scope::facts(scope!(self)), &self.receiving),
+            true => self.fetches.fetch_queued(scope.facts(), &self.receiving),
             false => self.fetches.clear_queue(),
         }
         self.fetches.ask(&mut self.context);
