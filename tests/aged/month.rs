@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::harness::now_nanos;
 
-/// What a mesh should have of the month. Hours count from its start.
+/// The expected records of the month. Hours count from its start.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Month {
     first_window: u32,

@@ -14,7 +14,7 @@ use crate::upgrade::disk_format;
 /// An operation.
 pub(super) type Step = fn(&mut Site) -> Outcome;
 
-/// What a step does to the month. This decides when it is counted.
+/// The effect of a step on the old records. It decides when the test counts them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effect {
     /// Single hours are counted during the step, and the last day after it.

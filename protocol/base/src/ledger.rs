@@ -186,7 +186,7 @@ pub struct LedgerSummary {
     pub totals: Sizes,
 }
 
-/// What a store saves of a quiet segment, so that a start reads neither its ledger nor its headers.
+/// The saved summary of a quiet segment. A start reads it instead of the ledger and the headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SegmentSummary {
     /// The root of the Merkle tree.

@@ -9,7 +9,7 @@ use super::repair::common::volume;
 use super::scope::Facts;
 use crate::id::NodeId;
 
-/// What peers have said that this node should have.
+/// The number of batches that each peer expects this node to have.
 #[derive(Debug, Default)]
 pub(super) struct Refill {
     /// The last [volume](crate::message::Message::Volume) of each peer, until this node has as much.

@@ -26,7 +26,7 @@ pub(super) struct Totals {
 
 type SharedByPeer = Box<[(NodeId, Arc<Shared>)]>;
 
-/// What this node has of a window.
+/// The counts and sizes of this node's data in one window.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Contents {
     pub(super) batches: u64,

@@ -244,7 +244,7 @@ pub const MORE_MAX: usize = 15;
 pub const TITLE_CHARACTERS_MAX: usize = 200;
 /// Maximum cost of all regular expressions of a dashboard: that of four requests.
 const REGEXES_COST_MAX: usize = 64 << 20;
-/// What each byte of a variable's value in a query adds to this cost, so that all queries grow by at most 4 MiB.
+/// The cost of each byte that a variable adds to a query. It limits the growth of all queries to 4 MiB.
 const VALUE_BYTE_COST: usize = 16;
 /// The page's maximum of fields that form groups.
 pub const BY_MAX: usize = 4;
