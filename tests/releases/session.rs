@@ -181,7 +181,7 @@ impl Session {
 
     fn plan(&self, name: &str, settings: &[(&str, &str)]) -> NodePlan {
         let mut plan = NodePlan::new(self.directory.path(), name);
-        (plan.binary, plan.settings) = (Some(self.binary.clone()), self.clock());
+        (plan.binary, plan.settings) = (Some(self.binary.clone()), clock(self.minute));
         let archive = self.directory().join("archive");
         let always = [
             ("replication.repair_interval", "1s"),
@@ -199,16 +199,9 @@ impl Session {
 
     fn command(&self) -> Command {
         let mut command = Command::new(&self.binary);
-        command.env_clear().envs(self.clock()).env("LOGMESH_URL", self.node().client().url(""));
+        command.env_clear().envs(clock(self.minute)).env("LOGMESH_URL", self.node().client().url(""));
         command.envs(self.admin_token().map(|token| ("LOGMESH_TOKEN", token))).current_dir(self.directory.path());
         command
-    }
-
-    fn clock(&self) -> Vec<(String, String)> {
-        let (library, start) = (faketime().display().to_string(), format!("@{DAY} 12:{:02}:00", self.minute));
-        let variables =
-            [("LD_PRELOAD", &*library), ("FAKETIME", &start), ("FAKETIME_DONT_FAKE_MONOTONIC", "1"), ("TZ", "UTC")];
-        variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
     }
 
     /// Returns the admin token, if the release has tokens.
@@ -224,7 +217,9 @@ impl Session {
 
     fn start_forwarder(&mut self, name: &str, key: Option<&String>) {
         let mut plan = NodePlan::new(self.directory(), name);
-        (plan.binary, plan.settings) = (Some(self.binary.clone()), self.clock());
+        // Some fields exist only with a late forwarder. Without a slow clock, they would depend on the speed of the machine.
+        let lag = if self.peers.is_empty() { 0 } else { LATE_MINUTES };
+        (plan.binary, plan.settings) = (Some(self.binary.clone()), clock(self.minute - lag));
         if let Some(key) = key {
             let file = self.directory().join("enrolment.key");
             fs::write(&file, key).unwrap();
@@ -277,10 +272,20 @@ impl Drop for Session {
     }
 }
 
+/// Returns the variables that start the clock of a process in this minute after noon.
+fn clock(minute: u32) -> Vec<(String, String)> {
+    let (library, start) = (faketime().display().to_string(), format!("@{DAY} 12:{minute:02}:00"));
+    let variables =
+        [("LD_PRELOAD", &*library), ("FAKETIME", &start), ("FAKETIME_DONT_FAKE_MONOTONIC", "1"), ("TZ", "UTC")];
+    variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+}
+
 /// The day of all samples. It is long ago, so that every run shows that the tests do not depend on the real date.
 const DAY: &str = "2016-06-01";
 pub(super) const SEAL_SOON: (&str, &str) = ("store.seal_after_quiet", "1s");
 /// The minute after noon in which a sample is opened. It was written in the minutes before.
 const OPENED_MINUTE: u32 = 10;
+/// The clock of a forwarder in a widened mesh is behind by this much.
+const LATE_MINUTES: u32 = 2;
 /// The fields of answers that become variables.
 const REMEMBERED: [&str; 5] = ["address", "id", "key", "request_id", "token"];
