@@ -118,7 +118,7 @@ fn apply(client: &Client, class: Option<&str>, consent: Consent) -> Result<Exit,
         if consent.is_explicit(&format!("Delete these records of the class {name} on all nodes now?"))? {
             let terms = effect.difference.after.unwrap_or_default();
             Request::Post(APPLY_PATH, &[("class", class), ("terms", &terms)]).send(client)?;
-            consent::say(&format!("{name} has {} now; the nodes free the space within a minute\n", printable(&terms)));
+            consent::say(&format!("{name} has {} now; `logmesh retention list` shows its size\n", printable(&terms)));
         }
     }
     Ok(Exit::Done)

@@ -30,8 +30,8 @@ pub(super) struct Fetches {
     /// Batches that wait until they are requested, with a peer that has them.
     queued: BTreeMap<SegmentId, (NodeId, SeqSet)>,
     queued_batches: u64,
-    /// When requested batches last arrived, and their mean size.
-    arrived: Option<(Instant, u64)>,
+    /// The mean size of the requested batches that arrived last.
+    batch_bytes: Option<u64>,
     /// A crowded node requests no queued batches before this time.
     not_before: Instant,
 }
@@ -63,7 +63,7 @@ impl Fetches {
 
     fn has_room(&self, context: &Context, receiving: &Receiving) -> bool {
         let (extents, bytes) = receiving.pending();
-        let expected = self.batches * self.arrived.map_or(BATCH_BYTES_GUESS, |(_, bytes)| bytes);
+        let expected = self.batches * self.batch_bytes.unwrap_or(BATCH_BYTES_GUESS);
         self.not_before <= context.now.instant
             && self.wanted.len() + extents < context.config.pages.segments
             && expected + bytes < UNDERWAY_BYTES
@@ -114,7 +114,7 @@ impl Fetches {
         }
         let (requested, now) = (self.take(from, segment, seqs), context.now.instant);
         if requested > 0 {
-            self.arrived = Some((now, bytes / seqs.len()));
+            self.batch_bytes = Some(bytes / seqs.len());
             let pause = context.crowded_rate().map(|rate| Duration::from_micros(bytes * 1_000_000 / rate));
             self.not_before = pause.map_or(now, |pause| self.not_before.max(now) + pause);
         }
@@ -173,11 +173,6 @@ impl Fetches {
 
     pub(super) fn has_queued(&self) -> bool {
         !self.queued.is_empty()
-    }
-
-    /// Returns when requested batches last arrived.
-    pub(super) fn arrived_at(&self) -> Option<Instant> {
-        self.arrived.map(|(at, _)| at)
     }
 
     /// Returns the number of requested and queued batches, and the maximum.

@@ -156,6 +156,7 @@ impl Replica {
             return;
         }
         self.missing.forget(&id);
+        self.refill.on_missing();
         let wanted = wanted.difference(&self.receiving.underway(&id));
         let is_new = match is_handoff || !damaged.is_empty() {
             true => self.fetches.fetch(&self.context, from, id, &wanted),

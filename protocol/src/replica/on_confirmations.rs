@@ -23,11 +23,11 @@ impl Replica {
         Ok(self.policies.table().put(&confirmation_key(class), confirmation.encode(), None, context.certain())?)
     }
 
-    /// Tells whether this node doubts its clock, and has no peer that could settle the doubt.
+    /// Tells whether this node doubts its clock, and has heard of no peer that could settle the doubt. A peer that answers
+    /// in the first minute after a start still overrules a confirmed time.
     pub fn awaits_clock(&self) -> bool {
-        let Self { context, members, expiry, .. } = self;
-        let has_no_witness = members.clocks(context).is_empty() && !expiry.awaits_peers(context, members);
-        context.sure.doubt(context.now).is_some() && has_no_witness
+        let Self { context, members, .. } = self;
+        context.sure.doubt(context.now).is_some() && members.clocks(context).is_empty()
     }
 
     /// Tells whether a confirmation would let this new node delete by a clock that no peer has confirmed.

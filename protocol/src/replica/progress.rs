@@ -41,4 +41,4 @@ impl Progress {
 }
 
 /// Work that has not advanced for this long has no estimate.
-pub(super) const STANDSTILL: Duration = Duration::from_secs(60);
+const STANDSTILL: Duration = Duration::from_secs(60);

@@ -66,7 +66,9 @@ impl Scrub {
         let checks = next.map(|id| passes.checked(id)).into_iter().chain(passes.skipped.values().copied());
         let oldest = checks.min().map_or(Duration::ZERO, |at| age(context, at));
         let is_overdue = oldest > context.config.scrub_period;
-        ScrubStatus { oldest_check: (!passes.has_unknown).then_some(oldest), is_overdue }
+        // The sure time lacks a downtime until the clock is confirmed.
+        let doubt = Duration::from_nanos(context.sure.doubt(context.now).map_or(0, i64::unsigned_abs));
+        ScrubStatus { oldest_check: (!passes.has_unknown).then_some(oldest + doubt), is_overdue }
     }
 
     /// Reads a segment before all others.

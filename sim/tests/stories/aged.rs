@@ -43,6 +43,36 @@ fn a_replaced_disk_shows_when_it_is_full_again_and_gets_each_batch_once() {
 }
 
 #[test]
+fn a_refill_that_stands_still_is_reported_also_after_a_restart() {
+    let pages = Pages { segments: 4, ..Pages::default() };
+    let mut world = aged(2, 50, &Config { pages, ..World::fast_config() });
+    world.inject(&Fault::WipeDisk { node: 1 });
+    world.host(0).disk.fails_reads = true;
+    for _ in 0..2 {
+        world.start(1);
+        world.run_for(secs(90));
+        let refill = repair(&world, 1).refill;
+        assert_eq!((refill.batches, refill.time), (50, None));
+        world.crash(1);
+    }
+    world.start(1);
+    world.host(0).disk.fails_reads = false;
+    world.run_for(secs(30));
+    assert_eq!(repair(&world, 1).refill.batches, 0);
+}
+
+#[test]
+fn the_oldest_check_includes_a_downtime_that_no_peer_confirms() {
+    let mut world = aged(1, 5, &World::fast_config());
+    world.crash(0);
+    world.skip(secs(86_400));
+    world.start(0);
+    world.run_for(secs(2));
+    let scrub = repair(&world, 0).scrub;
+    assert!(scrub.oldest_check >= Some(secs(86_400)), "{scrub:?}");
+}
+
+#[test]
 fn the_scrub_goes_on_after_restarts() {
     let mut world = aged(2, 100, &Config { scrub_period: secs(400), ..World::fast_config() });
     for (segment, seq, _) in Vec::from_iter(world.host(1).disk.ids().step_by(9)) {

@@ -81,13 +81,28 @@ fn a_confirmation_ends_the_doubt_of_a_single_host_that_was_off() {
 }
 
 #[test]
-fn a_confirmation_does_not_overrule_the_clock_of_a_peer() {
-    let mut world = filled(2, 2);
-    world.inject(&Fault::Skew { node: 0, nanos: 100 * 86_400 * 1_000_000_000 });
-    restart(&mut world, 0);
-    world.run_for(secs(90));
+fn a_confirmation_right_after_the_start_ends_the_doubt_of_a_mesh_that_was_off() {
+    let mut world = filled(3, 3);
+    (0..3).for_each(|index| world.crash(index));
+    world.skip(Config::default().retention * 2);
+    (0..3).for_each(|index| world.start(index));
+    world.run_for(secs(5));
     confirm(&mut world);
-    assert_eq!(held(&world), [10, 10]);
+    world.run_for(secs(60));
+    assert_eq!(held(&world), [0, 0, 0]);
+}
+
+#[test]
+fn a_confirmation_does_not_overrule_the_clock_of_a_peer() {
+    for millis in [1, 90_000] {
+        let mut world = filled(2, 2);
+        world.inject(&Fault::Skew { node: 0, nanos: 100 * 86_400 * 1_000_000_000 });
+        restart(&mut world, 0);
+        world.run_for(secs(millis) / 1_000);
+        confirm(&mut world);
+        world.run_for(secs(90));
+        assert_eq!(held(&world), [10, 10]);
+    }
 }
 
 /// Returns a mesh with a batch in each of the last ten hours: of the first node if all hold everything, else of each node.
