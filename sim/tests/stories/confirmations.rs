@@ -83,7 +83,10 @@ fn a_confirmation_ends_the_doubt_of_a_single_host_that_was_off() {
 #[test]
 fn a_confirmation_right_after_the_start_ends_the_doubt_of_a_mesh_that_was_off() {
     let mut world = filled(3, 3);
-    (0..3).for_each(|index| world.crash(index));
+    for index in 0..3 {
+        world.crash(index);
+        world.host(index).config.clock_skew_max = Config::default().clock_skew_max;
+    }
     world.skip(Config::default().retention * 2);
     (0..3).for_each(|index| world.start(index));
     world.run_for(secs(5));
