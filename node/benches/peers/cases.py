@@ -31,6 +31,8 @@ class Query:
     finds_id: bool = False
     # Whether the answer is a number of groups, whose peak memory is reported if there are 5 million.
     counts_groups: bool = False
+    # Whether the spellings are the name of a label, whose values are listed.
+    lists_values: bool = False
     # Whether the query was chosen after the tuning. Such rows are reported separately.
     held_out: bool = False
 

@@ -51,6 +51,14 @@ class Logmesh(Server):
 
         wait_until("all records are sealed", is_sealed)
 
+    def settle_fully(self) -> None:
+        def is_indexed() -> bool:
+            time.sleep(0.5)
+            return not re.search(rb"\nlogmesh_store_un(summarized|indexed)_\w+ [1-9]", self.get("/metrics")[2])
+
+        self.settle()
+        wait_until("all hours are indexed", is_indexed)
+
     def disk_bytes(self) -> int:
         """Returns the size of the data directory, once the node has deleted the unsealed copies."""
         enough = self.status()["store"]["sealed_stored_bytes"] * 1.02 + 2e6
@@ -62,6 +70,9 @@ class Logmesh(Server):
         return json.loads(self.get("/logmesh/v1/status")[2])
 
     def ask(self, logs: Logs, query: Query, text: str) -> tuple[float, Answer]:
+        if query.lists_values:
+            seconds, _, body = self.get(f"/loki/api/v1/label/{text}/values?start={logs.start}&end={logs.end}")
+            return seconds, of_groups([value, "1"] for value in json.loads(body)["data"])
         parameters: dict[str, str | int] = {"query": logs.fill(text)}
         if query.returns_lines:
             parameters |= {"start": logs.start, "end": logs.end, "limit": 100}

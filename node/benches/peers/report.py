@@ -139,7 +139,7 @@ class Report:
                     print(table_line(prefix + target.name, *summary(target, rows)))
         if self.notes:
             print("\n" + "\n".join(f"- {note}" for note in self.notes))
-        has_queries = any(row.target in (QUERY, BASELINE_QUERY) for row in compared)
+        has_queries = any(row.target.unit == "ms" and len(row.values) > 1 for row in compared)
         success = "All answers agree." if has_queries else "No answers were compared."
         print("\n" + ("\n".join(f"- error: {problem}" for problem in self.problems) or success))
 

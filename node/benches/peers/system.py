@@ -9,6 +9,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from http.client import HTTPConnection, HTTPResponse
 from pathlib import Path
 
@@ -70,6 +71,7 @@ class Server(System):
 
     def __init__(self, command: list[str], port: int, data: Path, settings: dict[str, str]) -> None:
         self.port, self.data = port, data
+        self.push_url = f"http://127.0.0.1:{port}"
         self.local = threading.local()
         environment = {name: value for name, value in os.environ.items() if not name.startswith("LOGMESH_")}
         self.process = subprocess.Popen(command, env=environment | settings, stdout=subprocess.DEVNULL)
@@ -134,6 +136,19 @@ class Server(System):
             except FileNotFoundError:
                 continue
         return total
+
+    def settle_fully(self) -> None:
+        """Like `settle`, but also waits for work that begins minutes after the last push."""
+        self.settle()
+
+    def drop_cached_files(self) -> None:
+        for path in self.data.rglob("*"):
+            with suppress(OSError), path.open("rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+    def stop(self) -> None:
+        self.process.terminate()
+        self.process.wait(TIMEOUT_SECONDS)
 
     def close(self) -> None:
         self.process.kill()

@@ -19,8 +19,9 @@ class VictoriaLogs(Server):
     def __init__(self, binary: Path, data: Path) -> None:
         port = free_port()
         flags = [f"-storageDataPath={data}", f"-httpListenAddr=127.0.0.1:{port}", "-loggerLevel=ERROR"]
-        limits = ["-search.maxQueryDuration=10m", "-insert.maxFieldsPerLine=10000"]
+        limits = ["-search.maxQueryDuration=10m", "-insert.maxFieldsPerLine=10000", "-retentionPeriod=60d"]
         super().__init__([str(binary), *flags, *limits], port, data, {})
+        self.push_url += "/insert"
         self.wait_ready("/health")
 
     @staticmethod
@@ -42,11 +43,19 @@ class VictoriaLogs(Server):
         # It renews its metrics once a second.
         wait_until("VictoriaLogs has merged its parts", is_merged, lasting_seconds=1.2)
 
+    def settle_fully(self) -> None:
+        self.get("/internal/force_flush")
+        self.settle()
+
     def variants(self, query: Query, text: str) -> list[str]:
         return [text, f"{text} | last 100 by (_time)"] if query.returns_lines else [text]
 
     def ask(self, logs: Logs, query: Query, text: str) -> tuple[float, Answer]:
         parameters = {"query": logs.fill(text), "start": logs.start, "end": logs.end}
+        if query.lists_values:
+            parameters |= {"query": "*", "field": text}
+            seconds, _, body = self.get(f"/select/logsql/field_values?{urlencode(parameters)}")
+            return seconds, of_groups([found["value"], "1"] for found in json.loads(body)["values"])
         if query.returns_lines and "| last" not in text:
             parameters["limit"] = 100
         seconds, _, body = self.get(f"/select/logsql/query?{urlencode(parameters)}")

@@ -79,6 +79,17 @@ impl Batch {
         })
     }
 
+    /// Divides the entries among their hosts.
+    pub(super) fn by_host(&self) -> Vec<Self> {
+        let mut hosts: BTreeMap<u16, Self> = BTreeMap::new();
+        for (stream, nanos, line) in self.entries() {
+            let batch = hosts.entry(stream.host()).or_default();
+            batch.entries.push(Entry { stream, nanos, end: batch.text.len() + line.len() });
+            batch.text.extend([line, "\n"]);
+        }
+        hosts.into_values().collect()
+    }
+
     /// Returns the body of a push, in the protocol for this kind of log.
     pub(super) fn encode(&self, kind: Kind) -> Vec<u8> {
         if kind == Kind::Otlp {

@@ -83,7 +83,9 @@ impl Load {
     fn run_client(&self, client: u16) -> Result<(), ClientError> {
         let mut batches = Batches::new(vec![self.generate.generator(client)]);
         while let Some(batch) = self.next_batch(&mut batches) {
-            self.send(&batch).inspect_err(|_| self.stop.stop())?;
+            let pushes = if self.generate.kind == Kind::Cluster { batch.by_host() } else { vec![batch] };
+            let mut due = pushes.iter().enumerate().take_while(|(at, _)| *at == 0 || !self.stop.is_over());
+            due.try_for_each(|(_, push)| self.send(push)).inspect_err(|_| self.stop.stop())?;
         }
         Ok(())
     }
@@ -98,6 +100,9 @@ impl Load {
             return None;
         }
         let mut limit = Rate::batch_limit(self.generate.rate);
+        if self.generate.kind == Kind::Cluster && self.generate.rate.is_none() {
+            limit.bytes = CLUSTER_ROUND_BYTES;
+        }
         limit.bytes = limit.bytes.min(left);
         let batch = batches.next(limit, |bytes| self.generate.time(progress.bytes + bytes, self.begun.elapsed()));
         progress.bytes += batch.bytes();
@@ -173,6 +178,8 @@ fn shortened(error: &str) -> String {
 
 const PATH: &str = "/loki/api/v1/push";
 const OTLP_PATH: &str = "/otlp/v1/logs";
+/// Size of one push from each host of a cluster: two seconds of a billion records a day.
+const CLUSTER_ROUND_BYTES: u64 = 5 << 20;
 /// Maximum time to wait for an answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 const ERROR_CHARS_MAX: usize = 300;

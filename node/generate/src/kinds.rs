@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod application;
 pub(crate) mod audit;
 pub(crate) mod builds;
+pub(crate) mod cluster;
 pub(crate) mod docker;
 pub(crate) mod events;
 pub(crate) mod flat;

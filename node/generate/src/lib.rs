@@ -52,6 +52,8 @@ pub enum Kind {
     Events,
     /// The output of builds: common words without a time, in 200 streams for each host.
     Builds,
+    /// JSON and logfmt of 3,000 pods. A generator stands for a whole cluster of 50 hosts.
+    Cluster,
 }
 
 /// Generates the logs of one host.
@@ -65,7 +67,7 @@ pub struct Generator {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Access,
         Self::Json,
         Self::Logfmt,
@@ -82,6 +84,7 @@ impl Kind {
         Self::Docker,
         Self::Events,
         Self::Builds,
+        Self::Cluster,
     ];
 
     /// Returns the name, as users type it.
@@ -103,6 +106,7 @@ impl Kind {
             Self::Docker => "docker",
             Self::Events => "events",
             Self::Builds => "builds",
+            Self::Cluster => "cluster",
         }
     }
 }
@@ -123,7 +127,8 @@ impl Generator {
             | Kind::Ids
             | Kind::Docker
             | Kind::Events
-            | Kind::Builds => "%Y-%m-%dT%H:%M:%S",
+            | Kind::Builds
+            | Kind::Cluster => "%Y-%m-%dT%H:%M:%S",
             Kind::Java => "%Y-%m-%d %H:%M:%S",
             Kind::Kubernetes => "%m%d %H:%M:%S",
             Kind::Syslog => "%b %e %H:%M:%S",
@@ -155,6 +160,7 @@ impl Generator {
             Kind::Docker => kinds::docker::write(out, time, random, host),
             Kind::Events => kinds::events::write(out, time, random, host),
             Kind::Builds => kinds::builds::write(out, random, host),
+            Kind::Cluster => kinds::cluster::write(out, (time, nanos), random, host),
         }
     }
 }

@@ -9,6 +9,8 @@ pub struct Stream {
     /// The namespace, if the service runs in Kubernetes.
     pub(crate) namespace: Option<&'static str>,
     pub(crate) host: u16,
+    /// Tells apart the pods that follow each other on a host, if they are ever replaced.
+    pub(crate) pod: Option<u32>,
 }
 
 impl Stream {
@@ -19,10 +21,17 @@ impl Stream {
         labels.extend(self.level.map(|level| ("level", level.to_owned())));
         if let Some(namespace) = self.namespace {
             labels.push(("namespace", namespace.to_owned()));
-            labels.push(("pod", pod_name(self.service, self.host)));
+            let suffix = self.pod.map(|pod| format!("{:03x}", pod & 0xfff)).unwrap_or_default();
+            labels.push(("pod", pod_name(self.service, self.host) + &suffix));
+            labels.extend(self.pod.map(|_| ("stream", "stdout".to_owned())));
             labels.push(("container", self.service.to_owned()));
         }
         labels
+    }
+
+    /// Returns the number of the host.
+    pub fn host(&self) -> u16 {
+        self.host
     }
 
     /// Returns the attributes of the OpenTelemetry resource that writes this stream.

@@ -182,6 +182,17 @@ fn builds_have_many_streams_and_lack_a_phrase_of_their_common_words() {
     assert_eq!(count("error in the file"), 0);
 }
 
+#[test]
+fn a_cluster_has_thousands_of_pods_of_61_services_and_replaces_some_each_hour() {
+    let entries = entries(Kind::Cluster, 1, 1);
+    let count = |key: fn(&Stream) -> String| BTreeSet::from_iter(entries.iter().map(|(stream, _)| key(stream))).len();
+    assert_eq!((count(|it| it.service.to_owned()), count(|it| it.host.to_string())), (61, 50));
+    let (places, pods) = (count(|it| format!("{} {}", it.service, it.host)), count(|it| it.labels()[3].1.clone()));
+    assert!(places > 2_500 && (places + 20..places + 125).contains(&pods), "{places} {pods}");
+    let mean_bytes = entries.iter().map(|(_, line)| line.len()).sum::<usize>() / entries.len();
+    assert!((215..245).contains(&mean_bytes), "{mean_bytes}");
+}
+
 fn parse(line: &str) -> Json {
     serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"))
 }

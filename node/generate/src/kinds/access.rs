@@ -25,7 +25,7 @@ pub(crate) fn write(out: &mut String, time: Time<'_>, random: &mut Random, host:
         if random.one_in(SCANS_APART) { SCANNER } else { random.pick(AGENTS) },
     )
     .expect("writing to a string succeeds");
-    Stream { service: "nginx", level: None, namespace: None, host }
+    Stream { service: "nginx", level: None, namespace: None, host, pod: None }
 }
 
 /// Number of different clients.

@@ -54,7 +54,7 @@ fn write_line(out: &mut String, members: &[Member], time: Time<'_>, random: &mut
         write_member(out, *member, time, &request, random);
     }
     out.push('}');
-    Stream { service: request.service, level: None, namespace: None, host }
+    Stream { service: request.service, level: None, namespace: None, host, pod: None }
 }
 
 fn write_member(out: &mut String, member: Member, time: Time<'_>, request: &Request, random: &mut Random) {

@@ -26,7 +26,7 @@ pub(crate) fn write(out: &mut String, time: Time<'_>, random: &mut Random, host:
         out.push('}');
     }
     out.push('}');
-    Stream { service, level: None, namespace: None, host }
+    Stream { service, level: None, namespace: None, host, pod: None }
 }
 
 fn write_actor(out: &mut String, random: &mut Random) {

@@ -16,7 +16,13 @@ pub(crate) fn write(out: &mut String, random: &mut Random, host: u16) -> Stream 
         80..99 => put!(out, "{project}/src/{noun}.c:{number}: {}: {}", random.pick(LEVELS), sentence(random)),
         _ => put!(out, r#"The command "make {noun}" exited with {}."#, random.pick(&[0, 0, 0, 1, 2, 127, 137])),
     }
-    Stream { service: project, level: None, namespace: None, host: host.wrapping_mul(RUNNERS).wrapping_add(runner) }
+    Stream {
+        service: project,
+        level: None,
+        namespace: None,
+        host: host.wrapping_mul(RUNNERS).wrapping_add(runner),
+        pod: None,
+    }
 }
 
 /// Returns a sentence of common words.

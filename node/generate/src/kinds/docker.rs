@@ -18,7 +18,7 @@ pub(crate) fn write(out: &mut String, time: Time<'_>, random: &mut Random, host:
         _ => write_object(out, random),
     }
     put!(out, r#"\n","stream":"stdout","time":"{}.{:09}Z"}}"#, time.text, time.nanos);
-    Stream { service, level: None, namespace: Some("shop"), host }
+    Stream { service, level: None, namespace: Some("shop"), host, pod: None }
 }
 
 /// Appends an object with a list of others, as Java's `toString` prints it.

@@ -26,7 +26,7 @@ pub(crate) fn write(out: &mut String, time: Time<'_>, random: &mut Random, host:
         write_metrics(out, random);
     }
     out.push('}');
-    Stream { service: "batch", level: None, namespace: None, host }
+    Stream { service: "batch", level: None, namespace: None, host, pod: None }
 }
 
 /// Appends an array of counters of varying length, and nested metrics of which most are 0.

@@ -21,5 +21,5 @@ pub(crate) fn write(out: &mut String, time: Time<'_>, random: &mut Random, host:
         Address(random.below(ADDRESSES)),
         random.draw(),
     );
-    Stream { service: request.service, level: None, namespace: None, host }
+    Stream { service: request.service, level: None, namespace: None, host, pod: None }
 }

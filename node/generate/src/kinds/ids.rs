@@ -19,7 +19,7 @@ pub(crate) fn write(out: &mut String, time: Time<'_>, random: &mut Random, host:
     }
     put!(out, r#"}},"jobs":{{"{:016x}":"{}"}},"#, random.draw(), random.pick(STATES));
     put!(out, r#""region":"{}","status":{},"ms":{}}}"#, random.pick(REGIONS), request.status, request.micros / 1_000);
-    Stream { service: request.service, level: None, namespace: None, host }
+    Stream { service: request.service, level: None, namespace: None, host, pod: None }
 }
 
 /// Maximum difference between the numbers of two neighbouring articles in a line.

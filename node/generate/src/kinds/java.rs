@@ -31,7 +31,7 @@ pub(crate) fn write(out: &mut String, time: Time<'_>, random: &mut Random, host:
     if level == "error" {
         write_stack_trace(out, &request, random);
     }
-    Stream { service, level: Some(level), namespace: None, host }
+    Stream { service, level: Some(level), namespace: None, host, pod: None }
 }
 
 /// Appends an exception, the frames where it was thrown, and its cause.

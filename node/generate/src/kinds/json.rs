@@ -27,7 +27,7 @@ pub(crate) fn write(out: &mut String, time: Time<'_>, random: &mut Random, host:
         random.draw(),
     )
     .expect("writing to a string succeeds");
-    Stream { service: request.service, level: Some(level), namespace: None, host }
+    Stream { service: request.service, level: Some(level), namespace: None, host, pod: None }
 }
 
 const USERS: u64 = 50_000;

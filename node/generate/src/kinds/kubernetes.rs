@@ -22,7 +22,7 @@ fn write_service(out: &mut String, random: &mut Random, host: u16) -> Stream {
     let request = Request::draw(random, services_on(host));
     write!(out, "level={} ", request.level()).expect("writing to a string succeeds");
     request.write_pairs(out, random);
-    Stream { service: request.service, level: None, namespace: Some("shop"), host }
+    Stream { service: request.service, level: None, namespace: Some("shop"), host, pod: None }
 }
 
 fn write_component(out: &mut String, time: Time<'_>, random: &mut Random, host: u16) -> Stream {
@@ -30,7 +30,7 @@ fn write_component(out: &mut String, time: Time<'_>, random: &mut Random, host: 
     let (severity, message) = component.draw(random);
     write!(out, "{severity}{}.{:06}       1 ", time.text, time.micros()).expect("writing to a string succeeds");
     template::write(out, message, random);
-    Stream { service: component.name, level: None, namespace: Some("kube-system"), host }
+    Stream { service: component.name, level: None, namespace: Some("kube-system"), host, pod: None }
 }
 
 /// Average number of lines between two of a component.

@@ -12,5 +12,5 @@ pub(crate) fn write(out: &mut String, time: Time<'_>, random: &mut Random, host:
     let level = request.level();
     write!(out, "ts={}.{:03}Z level={level} ", time.text, time.millis()).expect("writing to a string succeeds");
     request.write_pairs(out, random);
-    Stream { service: request.service, level: Some(level), namespace: None, host }
+    Stream { service: request.service, level: Some(level), namespace: None, host, pod: None }
 }

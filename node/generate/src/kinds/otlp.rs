@@ -52,7 +52,7 @@ pub(crate) fn write(out: &mut String, random: &mut Random, host: u16) -> Stream 
     write_request(out, &request, random);
     write_optional(out, &request, random);
     out.push('}');
-    Stream { service: request.service, level: None, namespace: Some("shop"), host }
+    Stream { service: request.service, level: None, namespace: Some("shop"), host, pod: None }
 }
 
 /// Appends the attributes that all records have.

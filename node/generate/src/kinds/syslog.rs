@@ -21,7 +21,7 @@ pub(crate) fn write(out: &mut String, time: Time<'_>, random: &mut Random, host:
         'W' => "warn",
         _ => "info",
     };
-    Stream { service: program.name, level: Some(level), namespace: None, host }
+    Stream { service: program.name, level: Some(level), namespace: None, host, pod: None }
 }
 
 /// The only program without a process id.

@@ -27,7 +27,7 @@ pub(crate) fn write(out: &mut String, time: Time<'_>, random: &mut Random, host:
         }
         out.push_str(rest);
     }
-    Stream { service: system.name, level: None, namespace: None, host }
+    Stream { service: system.name, level: None, namespace: None, host, pod: None }
 }
 
 /// Appends the value of a placeholder.

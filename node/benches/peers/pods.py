@@ -1,0 +1,167 @@
+"""Stores the logs of 3,000 pods in one node and in its peers, and asks the questions of pods.toml, warm and cold.
+
+The logs are streamed, so that their size is limited only by the stores. Fails if answers differ, but not if a target is
+missed. Needs Linux and Python 3.11.
+"""
+
+import argparse
+import json
+import math
+import os
+import shutil
+import signal
+import sys
+import time
+import tomllib
+from collections.abc import Callable
+from contextlib import ExitStack, closing
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from urllib.parse import urlencode
+
+from answers import difference
+from cases import Query, as_list
+from logmesh import Logmesh
+from logs import HOUR, Logs, generate
+from report import Report, Row, Target
+from system import Server, System
+from timing import RUNS, Timing, measure_in_turns
+from victorialogs import VictoriaLogs
+
+TARGETS = {
+    "indexed": Target("counts by labels, listings, charts and ids", "ms", 1, 0.5, slack=5),
+    "reading": Target("questions that read lines", "ms", 1.5, 0.5, slack=5),
+    "cpu": Target("CPU time to store", "s", 0.5, 0.3),
+    "disk": Target("disk", "MB", 0.8, 0.6),
+}
+DAY = 24 * HOUR
+MILLIONS_PER_DAY = 1000
+LINE_BYTES = 230
+# The logs are sent in slices of at most this size. An interrupted run sends its last slice again.
+SLICE_BYTES = 500_000_000
+FREE_BYTES_MIN = 10_000_000_000
+# One pod of this service has 0.04 % of the lines.
+SERVICE = "refund-api"
+
+
+class Baseline(Logmesh):
+    name = "baseline"
+
+
+class Cluster(Logs):
+    """Logs that end at a full hour, and the directory of their stores."""
+
+    def __init__(self, directory: Path, millions: float, seconds: float) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
+        self.directory, self.size = directory, round(millions * 1e6 * LINE_BYTES)
+        self.step = HOUR if seconds > DAY else 60
+        if not (directory / "end").exists():
+            (directory / "end").write_text(str(int(time.time()) // HOUR * HOUR))
+        self.end = int((directory / "end").read_text())
+        self.start = self.end - math.ceil(seconds / self.step) * self.step
+        self.values = {"all": '{job="generate"}', "span": f"{self.end - self.start}s", "step": f"{self.step}s"}
+
+    def store(self, binary: Path, system: Server) -> float:
+        """Sends the slices that a system lacks. Returns its CPU seconds for all slices."""
+        progress, count = self.directory / f"{system.name}.json", math.ceil(self.size / SLICE_BYTES)
+        sent, seconds = json.loads(progress.read_text()) if progress.exists() else (0, 0)
+        borders = [self.start + (self.end - self.start) * at // count for at in range(count + 1)]
+        for at in range(sent, count):
+            if shutil.disk_usage(self.directory).free < FREE_BYTES_MIN:
+                sys.exit(f"error: the disk is nearly full; {system.name} has {at} of {count} slices")
+            # Seeds that differ by a multiple of 65,536 have the same hosts.
+            options = ["--seed", str(at << 16), "--clients", "1", "--to", system.push_url]
+            generate(binary, "cluster", self.size // count, range(borders[at], borders[at + 1]), *options)
+            progress.write_text(json.dumps([at + 1, seconds + system.cpu_seconds()]))
+        system.settle_fully()
+        seconds += system.cpu_seconds() if sent < count else 0
+        progress.write_text(json.dumps([count, seconds]))
+        return float(seconds)
+
+    def choose_values(self, node: Server) -> None:
+        """Takes the pod and the id of the questions from a line in the middle."""
+        middle = (self.start + self.end) // 2
+        parameters = {"query": f'{{service_name="{SERVICE}"}}', "start": middle - self.step, "end": middle, "limit": 1}
+        [found] = json.loads(node.get(f"/loki/api/v1/query_range?{urlencode(parameters)}")[2])["data"]["result"]
+        trace = json.loads(found["values"][0][1])["trace_id"]
+        self.values |= {"service": SERVICE, "pod": found["stream"]["pod"], "id": trace}
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--logmesh", type=Path, required=True, help="the binary of Logmesh")
+    parser.add_argument("--victorialogs", type=Path, help="the binary of VictoriaLogs")
+    parser.add_argument("--baseline", type=Path, help="another binary of Logmesh, as a further peer")
+    parser.add_argument("--directory", type=Path, required=True, help="a directory on a disk, for temporary files")
+    parser.add_argument("--keep", type=Path, help="keep the stores here, and go on with them within a day")
+    parser.add_argument("--busy", type=float, default=100, help="millions of records at a billion a day, or 0")
+    parser.add_argument("--quiet", type=float, default=6, help="millions of records in 29 days, or 0")
+    arguments = parser.parse_args()
+    # An exit stops the systems and deletes their files.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    kinds: list[type[Logmesh | VictoriaLogs]] = [Logmesh, VictoriaLogs, Baseline]
+    binaries = {kind: path.resolve() for kind in kinds if (path := getattr(arguments, kind.name.lower()))}
+    table = Report({kind.name: kind.version(binary) for kind, binary in binaries.items()}, list(TARGETS.values()))
+    for name, seconds in [("busy", arguments.busy / MILLIONS_PER_DAY * DAY), ("quiet", 29 * DAY)]:
+        if millions := getattr(arguments, name):
+            with TemporaryDirectory(prefix="cluster-", dir=arguments.directory) as temporary:
+                logs = Cluster((arguments.keep or Path(temporary)) / f"{name}-{millions:g}M", millions, seconds)
+                starts: dict[str, Callable[[], Server]] = {
+                    kind.name: partial(kind, binary, logs.directory / kind.name) for kind, binary in binaries.items()
+                }
+                compare(binaries[Logmesh], logs, starts, table)
+    table.finish()
+    return 1 if table.problems else 0
+
+
+def compare(binary: Path, logs: Cluster, starts: dict[str, Callable[[], Server]], table: Report) -> None:
+    cpu, disk = {}, {}
+    for name, start in starts.items():
+        with closing(start()) as system:
+            cpu[name] = logs.store(binary, system)
+            system.stop()
+            disk[name] = Server.disk_bytes(system) / 1e6
+    for key, values in [("cpu", cpu), ("disk", disk)]:
+        table.add(Row(logs.directory.name, TARGETS[key].name, TARGETS[key], values, False))
+    listed = tomllib.loads(Path(__file__).with_suffix(".toml").read_text())
+    questions = [(TARGETS[key], Query(**query)) for key, queries in listed.items() for query in queries]
+    questions = [(target, replace(query, step=query.step * logs.step)) for target, query in questions]
+    with ExitStack() as stack:
+        systems = [stack.enter_context(closing(start())) for start in starts.values()]
+        logs.choose_values(systems[0])
+        for target, query in questions:
+            timings = measure_in_turns({system: spellings(system, query) for system in systems}, logs, query, RUNS)
+            add_row(table, logs.directory.name, target, query, timings)
+    for target, query in questions:
+        timings = {name: ask_cold(start, logs, query) for name, start in starts.items()}
+        add_row(table, f"{logs.directory.name}, cold", target, query, timings)
+
+
+def ask_cold(start: Callable[[], Server], logs: Logs, query: Query) -> Timing:
+    """Asks once, after a start and with the files dropped from the page cache."""
+    with closing(start()) as system:
+        system.settle()
+        os.sync()
+        system.drop_cached_files()
+        [text] = spellings(system, query)
+        seconds, answer = system.ask(logs, query, text)
+        return Timing(seconds * 1e3, answers={text: answer})
+
+
+def spellings(system: System, query: Query) -> list[str]:
+    return as_list(query.logql if isinstance(system, Logmesh) else query.victorialogs)
+
+
+def add_row(table: Report, kind: str, target: Target, query: Query, timings: dict[str, Timing]) -> None:
+    table.add(Row(kind, query.name, target, {name: it.milliseconds for name, it in timings.items()}, query.held_out))
+    for name, timing in timings.items():
+        ours = timings[Logmesh.name].answer or {}
+        differences = [difference(query, text, ours, theirs) for text, theirs in timing.answers.items()]
+        for problem in filter(None, [*timing.errors, *differences]):
+            table.fail(f"{kind}, {query.name}, {name}: {problem}")
+
+
+if __name__ == "__main__":
+    sys.exit(main())
