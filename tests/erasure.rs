@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
 mod costs;
+mod indexed;
 mod places;
 
 use std::collections::BTreeSet;

@@ -68,6 +68,9 @@ fn migrate(site: &mut Site) -> Outcome {
             let (count, new) = (count()?, site.statuses()?[0].segments.count.saturating_sub(site.month.segments()));
             require(count <= new as f64, format!("{} has {count} segments without a summary", node.plan.name))
         })?;
+        // The hours of the new records keep changing.
+        let unindexed = || node.client().metric(UNINDEXED).unwrap_or_default();
+        wait(|| require(unindexed() <= 2.0, format!("{} has {} hours to index", node.plan.name, unindexed())))?;
     }
     Ok(())
 }
@@ -216,4 +219,5 @@ const IDLE_AFTER: Duration = Duration::from_secs(5);
 /// Two rounds of repair.
 const IDLE_TIME: Duration = Duration::from_secs(20);
 const UNSUMMARIZED: &str = "logmesh_store_unsummarized_segments";
+const UNINDEXED: &str = "logmesh_store_unindexed_hours";
 const DROPPED: &str = "logmesh_dropped_segments_total";

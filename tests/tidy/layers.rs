@@ -121,12 +121,12 @@ const LAYERS: &[(&str, &str)] = &[
         "columns sort_rows block spans twins tally sections layout header escaped_rows batch notes row_order searchable old
          value_counts ledger extent object",
     ),
-    ("caches", "footprints label_index catalog tail_run known_extents tail_cache tail_times unsummarized"),
-    ("database", "format readers foreign db files held tail pieces read_extents index contents marks drop"),
+    ("caches", "footprints label_index catalog tail_run known_extents tail_cache tail_times unsummarized unindexed"),
+    ("database", "format readers foreign db files held tail pieces read_extents index window_index contents marks drop"),
     (
         "operations",
-        "summaries frames verify quarantine commit writer seal adopt idle merge sweep reclaim pack vital salvage rebuild_ledger recover
-         open erase scan",
+        "summaries index_builder indexing frames verify quarantine commit writer seal adopt idle merge sweep reclaim pack vital salvage
+         rebuild_ledger recover open erase scan",
     ),
     ("interface", "store tenants gather restore damage"),
 ];

@@ -4,6 +4,8 @@ use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
 use logmesh_protocol::record::Labels;
+use logmesh_protocol::segment::SegmentId;
+use logmesh_store::{Store, StreamRequest};
 
 use super::wire::{Listing, Outcome, labels_bytes, text_bytes};
 
@@ -57,6 +59,21 @@ impl<'a> Listed<'a> {
                 labels.value(name).into_iter().for_each(|value| space.add(texts, value, text_bytes))
             }
         }
+    }
+
+    /// Adds the names or values of all streams, as far as the store has them ready. Returns the other segments.
+    pub(super) fn add_indexed(
+        &mut self,
+        store: &Store,
+        request: StreamRequest<'_>,
+        ids: &[SegmentId],
+    ) -> Vec<SegmentId> {
+        let name = match self.list {
+            Listing::Streams => return ids.to_vec(),
+            Listing::Names => None,
+            Listing::Values(name) => Some(name.as_str()),
+        };
+        store.label_texts(request, name, ids, &mut |text| self.space.add(&mut self.texts, text, text_bytes))
     }
 
     pub(super) fn size_bytes(&self) -> usize {

@@ -453,17 +453,21 @@ impl Run<'_> {
         let parsed: Result<Vec<StreamMatcher>, _> = selectors.iter().map(|text| regexes.parse_selector(text)).collect();
         let selectors = parsed.map_err(|error| error.to_string())?;
         let required = if let [selector] = &selectors[..] { selector.required() } else { Vec::new() };
+        let is_open = |selector: &StreamMatcher| selector.decide(|_| None) == Some(true);
+        let selects_all = selectors.iter().all(is_open) && self.selector.is_none() && self.tenants.len() == 1;
         let mut read = ReadStats::default();
         for tenant in self.tenants {
             let tagger = Tagger::new(tenant, self.tenants);
             let mask = self.masks.mask(tenant, range).map(|mask| mask.until(self.cancelled));
             let required = &tagger.stored(&required);
             let (mut rest, mut count) = (self.ids, FIRST_SEGMENTS);
-            while let Some(ids) = rest.split_off(..count.min(rest.len())).filter(|ids| !ids.is_empty()) {
+            let (request, is_plain) = (StreamRequest { tenant, range, required }, selects_all && mask.is_none());
+            while let Some(ids) = take_windows(&mut rest, count) {
                 if self.cancelled.is_raised() {
                     return Err(interrupted());
                 }
-                let (mut maybe_deleted, mut charged, mut met) = (BTreeSet::new(), Ok(()), 1);
+                let ids = &if is_plain { found.add_indexed(self.store, request, ids) } else { ids.to_vec() };
+                let (mut maybe_deleted, mut charged, mut met) = (BTreeSet::new(), lease.charge(found.size_bytes()), 1);
                 let mut add = |labels: &Labels, tagged: &Labels| {
                     met += 1;
                     let is_wanted = selectors.is_empty() || selectors.iter().any(|selector| selector.matches(tagged));
@@ -477,7 +481,7 @@ impl Run<'_> {
                     charged = lease.charge(found.size_bytes());
                 };
                 let mut sink = |labels: &Labels| tagger.with(labels, |tagged| add(labels, tagged));
-                read.add_missing(self.store.streams(StreamRequest { tenant, range, required }, ids, &mut sink));
+                read.add_missing(self.store.streams(request, ids, &mut sink));
                 charged.map_err(|error| error.to_string())?;
                 count = (count * STREAMS_AT_ONCE / met).clamp(1, SEGMENTS_AT_ONCE.min(4 * count));
                 // All records of these streams may be deleted, so search each stream for one that is not.
@@ -492,6 +496,14 @@ impl Run<'_> {
         let (outcome, is_cut) = found.finish()?;
         Ok(Scanned { report: Some(Report { is_cut, ..Report::default() }), ..read.with(outcome) })
     }
+}
+
+/// Takes `count` sorted segments, and the rest of their last window, which has one index, unless that is too much more.
+fn take_windows<'a>(rest: &mut &'a [SegmentId], count: usize) -> Option<&'a [SegmentId]> {
+    let (taken, later) = rest.split_at(count.min(rest.len()));
+    let window = taken.last()?.window;
+    let more = later.iter().take_while(|next| next.window == window).count();
+    rest.split_off(..taken.len() + if count >= FIRST_SEGMENTS && more <= SEGMENTS_AT_ONCE { more } else { 0 })
 }
 
 fn interrupted() -> String {

@@ -173,7 +173,9 @@ impl App {
         health.owed_bytes.set(number(remaining().map(|member| member.owed_bytes).sum()));
         health.segments.set(number(segments.count));
         health.under_copied.set(number(segments.under_copied));
-        health.unsummarized_segments.set(number(self.store.stats().unsummarized_segments));
+        let stats = self.store.stats();
+        health.unsummarized_segments.set(number(stats.unsummarized_segments));
+        health.unindexed_hours.set(number(stats.unindexed_windows));
         health.scrub_overdue.set(i64::from(repair.scrub.is_overdue));
         self.metrics.set_repair(&repair);
         self.refresh_watched(&members).await;

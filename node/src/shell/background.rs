@@ -35,6 +35,7 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     jobs.spawn("join", join, |join| join.run().boxed());
     jobs.spawn("tidy", app.clone(), |app| tasks::tidy_store(&app.store).boxed());
     jobs.spawn("summaries", app.clone(), |app| tasks::summarize(&app.store).boxed());
+    jobs.spawn("index", app.clone(), |app| tasks::index(&app.store).boxed());
     jobs.spawn("cache", app.clone(), |app| {
         futures::future::join(app.queries.coordinator.local.keep_cache_tidy(), app.queries.forget_erased())
             .map(|_| Ok(()))

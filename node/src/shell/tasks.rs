@@ -85,6 +85,17 @@ pub(super) async fn summarize(store: &Store) -> Outcome {
     }
 }
 
+/// Lets the store build the indexes of windows, for at most half of the time.
+pub(super) async fn index(store: &Store) -> Outcome {
+    loop {
+        let began = Instant::now();
+        let has_more = run_on(store, |store| store.index(INDEX_AFTER)).await?;
+        let has_more =
+            has_more.inspect_err(|error| warn!(%error, "cannot save the index of an hour; trying again soon"));
+        sleep(began.elapsed() + if has_more == Ok(true) { Duration::ZERO } else { TIDY_EVERY }).await;
+    }
+}
+
 /// Passes the peers that gossip has found to the state machine and to the network. Does so at the start and after each
 /// change.
 pub(super) async fn watch_gossip(app: &App, seen: &watch::Sender<Arc<Seen>>) -> Outcome {
@@ -288,6 +299,8 @@ const DOWNGRADE_TIME: Duration = Duration::from_secs(60 * 60);
 const SUMMARIZE_AFTER: Duration = Duration::from_secs(20);
 /// Pause between two writes of summaries while more are due.
 const SUMMARIZE_PAUSE: Duration = Duration::from_millis(250);
+/// Time without a change after which all segments of a window are indexed. At a billion records a day, one fills in 100 s.
+const INDEX_AFTER: Duration = Duration::from_secs(120);
 /// How often the store is tidied.
 const TIDY_EVERY: Duration = Duration::from_secs(5);
 /// How often a node checks which format all members can read.

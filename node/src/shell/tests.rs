@@ -108,6 +108,7 @@ const JOBS: &[&str] = &[
     "forwarders",
     "frames",
     "http",
+    "index",
     "join",
     "notifier",
     "peers",

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::BuildHasher;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -97,7 +97,9 @@ pub(crate) enum Kept {
 /// The streams of one tenant in an extent.
 pub(crate) struct Directory {
     pub(crate) streams: Vec<Arc<Labels>>,
+    /// Built for the second search, because many headers leave the cache after their first.
     index: OnceLock<LabelIndex>,
+    was_searched: AtomicBool,
     /// The distinct hashes of the names of all labels. Sorted.
     names: OnceLock<Vec<u32>>,
 }
@@ -237,7 +239,8 @@ impl State {
             for labels in std::mem::take(&mut tenant.streams) {
                 streams.push(self.shared(&labels)?);
             }
-            directories.push(Directory { streams, index: OnceLock::new(), names: OnceLock::new() });
+            let (index, was_searched, names) = Default::default();
+            directories.push(Directory { streams, index, was_searched, names });
         }
         (filed.stored_header, filed.header.sizes) = (Bytes::new(), Vec::new());
         filed.header.sections.insert(Tag::Notes, Vec::new());
@@ -358,6 +361,10 @@ impl Directory {
             [self.streams.first(), self.streams.last()].iter().flatten().all(|labels| labels.value(name) == Some(value))
         };
         let mut rare = required.iter().filter(|label| !is_common(label)).peekable();
+        if let Some((name, value)) = rare.peek().filter(|_| !self.was_searched.swap(true, Ordering::Relaxed)) {
+            let found = (0..).zip(&self.streams).filter(|(_, labels)| labels.value(name) == Some(value));
+            return found.map(|(at, _)| at).collect();
+        }
         let found = rare.peek().is_some().then(|| self.index.get_or_init(|| self.build_index()).find(rare));
         found.flatten().unwrap_or_else(|| (0..self.streams.len() as u32).collect())
     }

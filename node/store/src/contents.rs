@@ -9,9 +9,45 @@ use crate::catalog::Contents;
 use crate::db::View;
 use crate::error::ReadError;
 use crate::held::Held;
+use crate::keys::{Family, extent_key};
 use crate::known_extents::{Extents, KnownTail};
+use crate::window_index::{Cover, Covered};
+
+/// A sealed segment of which a reader needs only some extents.
+pub(crate) struct Narrowed {
+    pub(crate) held: SeqSet,
+    pub(crate) needed: Vec<ExtentId>,
+}
+
+impl Narrowed {
+    /// Returns the segments of an index that have an extent which is not `needed`.
+    pub(crate) fn of(cover: &Cover, mut needed: &[bool]) -> Vec<(SegmentId, Self)> {
+        let narrow = |extents: &[Covered]| {
+            let needed = needed.split_off(..extents.len()).filter(|needed| needed.contains(&false))?;
+            let ids = extents.iter().map(|extent| cover.id(extent));
+            let held = ids.clone().fold(SeqSet::new(), |held, id| held.union(&id.seqs()));
+            let needed = ids.zip(needed).filter_map(|(id, is_needed)| is_needed.then_some(id)).collect();
+            Some((cover.id(&extents[0]).segment, Self { held, needed }))
+        };
+        cover.extents.chunk_by(|one, other| one.segment == other.segment).filter_map(narrow).collect()
+    }
+}
 
 impl View<'_> {
+    /// Returns the contents of a segment with only the needed headers.
+    pub(crate) fn narrowed_contents(&self, narrowed: &Narrowed, range: &TimeRange) -> Result<Contents, ReadError> {
+        let mut contents = Contents { held: narrowed.held.clone(), ..Contents::default() };
+        for id in &narrowed.needed {
+            let value = self.value(Family::Extents, &extent_key(id))?.ok_or(ReadError::Damaged);
+            match value.and_then(|value| self.db.catalog.find(*id, &value, range)) {
+                Ok(found) => contents.headers.extend(found.within(range)),
+                Err(ReadError::Damaged) => contents.damaged = contents.damaged.union(&id.seqs()),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(contents)
+    }
+
     /// Returns the contents of a segment.
     pub(crate) fn contents(&self, segment: &SegmentId, range: &TimeRange) -> Result<Contents, ReadError> {
         if let Some(foreign) = self.foreign() {

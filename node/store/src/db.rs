@@ -27,7 +27,10 @@ use crate::extent::{BlockFormat, place_of};
 use crate::footprints::Summaries;
 use crate::foreign::Foreign;
 use crate::format::Format;
-use crate::keys::{Contents, EXTENT_KEY_BYTES, Family, LedgerKey, Pack, Place, extent_key, in_pack, summary_key};
+use crate::keys::{
+    Contents, EXTENT_KEY_BYTES, Family, IndexPage, LedgerKey, Pack, Place, extent_key, in_pack, index_bounds,
+    index_key, summary_key,
+};
 use crate::known_extents::{Change, KnownExtents};
 use crate::old;
 use crate::options::WRITE_BUFFERS;
@@ -36,6 +39,7 @@ use crate::settings::{BLOCK_BYTES_MAX, Settings};
 use crate::stats::{Counters, Stats};
 use crate::tail_cache::TailCache;
 use crate::tail_times::TailTimes;
+use crate::unindexed::Unindexed;
 use crate::unsummarized::Unsummarized;
 
 /// The open database.
@@ -55,6 +59,9 @@ pub(crate) struct Db {
     pub(crate) summaries: Summaries,
     pub(crate) tail_times: TailTimes,
     pub(crate) unsummarized: Mutex<Unsummarized>,
+    pub(crate) unindexed: Mutex<Unindexed>,
+    /// Locked while window indexes are built.
+    pub(crate) indexing: Mutex<()>,
     pub(crate) disk: DiskGauge,
     pub(crate) counters: Counters,
     /// Locked by every change from its first read to its write, so that only one change runs at a time.
@@ -209,6 +216,7 @@ impl Db {
             segments.filter(|_| change == Change::Rewrite).for_each(|segment| self.tail_cache.forget(&segment));
             self.write_built(&|| {
                 let mut batch = build();
+                self.outdate_indexes(&outdated, &mut batch);
                 outdated
                     .iter()
                     .for_each(|id| batch.put_cf(self.family(Family::Settings), summary_key(id), [SETTING_VERSION]));
@@ -216,6 +224,22 @@ impl Db {
             })
         });
         written.inspect_err(|_| outdated.iter().for_each(|id| self.unsummarized.lock().doubt_placeholder(id)))
+    }
+
+    /// Deletes the window indexes that cover one of these segments. The caller must hold [`Db::changing`] until its write.
+    pub(crate) fn outdate_indexes(&self, segments: &[SegmentId], batch: &mut WriteBatch) {
+        let family = self.family(Family::Extents);
+        for same in segments.chunk_by(|one, other| one.window == other.window) {
+            let has_any = |ids: &[u8]| ids.as_chunks().0.iter().any(|id| same.contains(&SegmentId::from_bytes(id)));
+            let sources = self.rocks.get_pinned_cf(family, index_key(same[0].window, IndexPage::Sources));
+            let mut unindexed = self.unindexed.lock();
+            unindexed.building.take_if(|building| same.iter().any(|id| building.contains(id)));
+            if sources.map_or(true, |ids| ids.is_some_and(|ids| has_any(&ids))) {
+                let (start, end) = index_bounds(same[0].window);
+                batch.delete_range_cf(family, start, end);
+                unindexed.note(same[0].window);
+            }
+        }
     }
 
     /// Writes the result of `build` atomically and durably. Calls it for each attempt, because RocksDB consumes the batch.
@@ -353,6 +377,7 @@ impl Db {
                 + read(&counters.file_bytes),
             quarantined: read(&counters.quarantined),
             unsummarized_segments: self.unsummarized.lock().len() as u64,
+            unindexed_windows: self.unindexed.lock().waiting.len() as u64,
             queue_bytes: read(&counters.queue_bytes),
             memtable_bytes: Family::ALL.iter().filter_map(|family| memtable(*family).ok().flatten()).sum(),
         }

@@ -8,11 +8,16 @@ use std::cell::OnceCell;
 use std::ops::Range;
 use std::sync::Arc;
 
+use logmesh_base::segment::ExtentId;
+use logmesh_base::varint::{put_bytes, put_u64, take_bytes};
 use logmesh_blocks::{ID_SET, Index, Indexed, Storage};
 
 use crate::catalog::{Kept, Listed};
+use crate::columns::{take_count, take_u32};
 use crate::db::View;
+use crate::extent::{Filed, place_bytes, place_of};
 use crate::header::IndexSize;
+use crate::layout::Layout;
 use crate::pieces::StoredPart;
 
 /// Reads the index of an extent, from memory if possible.
@@ -74,5 +79,53 @@ impl Indexed for IndexReader<'_> {
 
     fn has_label(&self, block: usize, name: &str, value: Option<&str>) -> bool {
         (self.has_label)(block, name, value)
+    }
+}
+
+/// The head of an extent's index and the place of its pages, with which a scan can do without the header.
+pub(crate) struct DetachedIndex<'a> {
+    pub(crate) head: Index,
+    /// The blocks of the scan's tenant.
+    pub(crate) blocks: Vec<usize>,
+    part: StoredPart<'a>,
+    has_label: &'a dyn Fn(&str) -> bool,
+}
+
+impl<'a> DetachedIndex<'a> {
+    /// Returns `None` if the extent has no readable index.
+    pub(crate) fn encode(view: &View<'_>, filed: &Filed) -> Option<Vec<u8>> {
+        let (header, mut out) = (&filed.header, Vec::new());
+        let size = IndexSize::of(header).filter(|_| header.layout().version == Layout::CURRENT.version)?;
+        put_bytes(&mut out, &place_bytes(&filed.place));
+        put_u64(&mut out, u64::from(header.filters?.stored_bytes));
+        put_u64(&mut out, header.blocks.len() as u64);
+        header.blocks.iter().for_each(|it| put_bytes(&mut out, header.tenants[it.tenant as usize].tenant.as_bytes()));
+        out.extend_from_slice(&StoredPart::new(view, filed, header.blocks.len() + 1).read(0..size.head_bytes).ok()?);
+        Some(out)
+    }
+
+    /// `has_label` tells whether a stream of the tenant may have a label with a name.
+    pub(crate) fn decode(
+        view: &'a View<'a>,
+        (id, tenant): (ExtentId, &str),
+        mut bytes: &[u8],
+        has_label: &'a dyn Fn(&str) -> bool,
+    ) -> Option<Self> {
+        let input = &mut bytes;
+        let place = place_of(id, take_bytes(input).ok()?)?;
+        let (len, count) = (take_u32(input).ok()? as usize, take_count(input).ok()?);
+        let blocks = (0..count).filter(|_| take_bytes(input).is_ok_and(|name| name == tenant.as_bytes())).collect();
+        let part = StoredPart::at(view, place, Layout::CURRENT, (count + 1, len));
+        Some(Self { head: Index::open(input, count).ok()?, blocks, part, has_label })
+    }
+}
+
+impl Indexed for DetachedIndex<'_> {
+    fn read(&self, _set: usize, range: Range<usize>) -> Option<Cow<'_, [u8]>> {
+        self.part.read(range).ok()
+    }
+
+    fn has_label(&self, _block: usize, name: &str, _value: Option<&str>) -> bool {
+        (self.has_label)(name)
     }
 }

@@ -10,7 +10,7 @@ pub(crate) enum Family {
     Tail,
     /// The ledger: [`batch_key`] → one entry; [`extent_key`] → the entries of a whole extent.
     Ledger,
-    /// The headers of extents: [`extent_key`] → header.
+    /// The headers of extents: [`extent_key`] → header; [`index_key`] → a page of a window index.
     Extents,
     /// Row order and blocks of large extents, in files that the store writes and deletes itself: [`Place::key`] →
     /// bytes; [`Pack::key`] → the extents in a pack.
@@ -68,6 +68,42 @@ pub(crate) fn extent_key(id: &ExtentId) -> [u8; EXTENT_KEY_BYTES] {
 /// Returns the key of a segment's summary in [`Family::Settings`].
 pub(crate) fn summary_key(segment: &SegmentId) -> Vec<u8> {
     [SUMMARIES.start, &segment.to_bytes()].concat()
+}
+
+/// A page of a window index. The numbers are those of a tenant, and of a page in a list.
+#[derive(Clone, Copy)]
+pub(crate) enum IndexPage {
+    /// The ids of the segments for which the index was built, and then its version. They can be more than it covers.
+    Sources,
+    Cover,
+    Names(u32),
+    Postings(u32, u32),
+    Bins(u32),
+    Streams(u32, u32),
+    Counts(u32, u32),
+    Heads(u32),
+}
+
+/// Returns the key of a page. It has no text of users, because RocksDB copies keys into files that no purge rewrites.
+pub(crate) fn index_key(window: Window, page: IndexPage) -> Vec<u8> {
+    let (kind, tenant, number) = match page {
+        IndexPage::Sources => (0, 0, 0),
+        IndexPage::Cover => (1, 0, 0),
+        IndexPage::Names(tenant) => (2, tenant, 0),
+        IndexPage::Postings(tenant, number) => (3, tenant, number),
+        IndexPage::Bins(tenant) => (4, tenant, 0),
+        IndexPage::Streams(tenant, number) => (5, tenant, number),
+        IndexPage::Counts(tenant, number) => (6, tenant, number),
+        IndexPage::Heads(number) => (7, 0, number),
+    };
+    [&index_bounds(window).0[..], &[kind], &tenant.to_be_bytes(), &number.to_be_bytes()].concat()
+}
+
+/// Returns the bounds of the keys of a window's index. They follow the [`segment_bounds`] of all its segments.
+pub(crate) fn index_bounds(window: Window) -> (Vec<u8>, Vec<u8>) {
+    let start = [&window.0.to_be_bytes()[..], &[0xff; SegmentId::BYTES - 4 + 21]].concat();
+    let end = [&start[..], &[0xff]].concat();
+    (start, end)
 }
 
 /// Where the parts of an extent are stored.

@@ -32,6 +32,8 @@ mod header;
 mod held;
 mod idle;
 mod index;
+mod index_builder;
+mod indexing;
 mod keys;
 mod known_extents;
 mod label_index;
@@ -75,10 +77,12 @@ mod tenants;
 #[cfg(test)]
 mod tests;
 mod twins;
+mod unindexed;
 mod unsummarized;
 mod value_counts;
 mod verify;
 mod vital;
+mod window_index;
 mod writer;
 
 pub use adopt::AdoptError;

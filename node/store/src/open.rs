@@ -97,6 +97,8 @@ fn open_database(
         summaries: Default::default(),
         tail_times: Default::default(),
         unsummarized: Mutex::default(),
+        unindexed: Mutex::default(),
+        indexing: Mutex::new(()),
         counters: Counters::default(),
         changing: Mutex::new(()),
         dropping: Mutex::default(),
@@ -115,7 +117,9 @@ fn open_database(
     check_files(&db).map_err(unread)?;
     let has_lost_data = path.join(LOSS).exists();
     if has_lost_data || format < DiskFormat::Seven {
-        db.forget_summaries().map_err(|source| OpenError::Salvage { path: path.to_owned(), source })?;
+        let had_summaries = has_lost_data || db.view().has_summaries().map_err(unread)?;
+        let forgotten = if had_summaries { db.forget_indexes().and_then(|()| db.forget_summaries()) } else { Ok(()) };
+        forgotten.map_err(|source| OpenError::Salvage { path: path.to_owned(), source })?;
     }
     if has_lost_data {
         let repaired = vital::restore(&db).and_then(|()| db.forget_marks()).and_then(|()| rebuild_ledger(&db));

@@ -15,12 +15,13 @@ use crate::db::View;
 use crate::error::ReadError;
 use crate::extent::Filed;
 use crate::foreign::ForeignPart;
+use crate::keys::Place;
 use crate::layout::Layout;
 
 /// A part of an extent in the database or in an object. Reads each piece at most once.
 pub(crate) struct StoredPart<'a> {
     view: &'a View<'a>,
-    filed: &'a Filed,
+    place: Place,
     /// The number of the first piece.
     first: usize,
     len: usize,
@@ -40,16 +41,22 @@ impl<'a> StoredPart<'a> {
     /// Returns the part with the index `part`.
     pub(crate) fn new(view: &'a View<'a>, filed: &'a Filed, part: usize) -> Self {
         let len = filed.header.part(part).stored_bytes as usize;
-        let Layout { piece_bytes, pieces_max, .. } = filed.header.layout();
+        let foreign = view.foreign().map(|foreign| ForeignPart::new(foreign, &filed.header, part));
+        Self { foreign, ..Self::at(view, filed.place, filed.header.layout(), (part, len)) }
+    }
+
+    /// Returns a part of `len` bytes in the database, without the header of its extent.
+    pub(crate) fn at(view: &'a View<'a>, place: Place, layout: Layout, (part, len): (usize, usize)) -> Self {
+        let Layout { piece_bytes, pieces_max, .. } = layout;
         let pieces = std::iter::repeat_with(OnceCell::new).take(len.div_ceil(piece_bytes)).collect();
         Self {
             view,
-            filed,
+            place,
             first: part * pieces_max,
             len,
             piece_bytes,
             pieces,
-            foreign: view.foreign().map(|foreign| ForeignPart::new(foreign, &filed.header, part)),
+            foreign: None,
             error: RefCell::new(None),
             columns: RefCell::default(),
             directory: None,
@@ -81,7 +88,7 @@ impl<'a> StoredPart<'a> {
         if let Some(piece) = self.pieces[at].get() {
             return Ok(piece);
         }
-        let place = &self.filed.place;
+        let place = &self.place;
         let key = place.key(self.first + at);
         let stored = self.view.value(place.family(), &key)?.ok_or(ReadError::Damaged)?;
         let expected = (self.len - at * self.piece_bytes).min(self.piece_bytes);

@@ -11,6 +11,7 @@ use crate::error::ReadError;
 use crate::held::Held;
 use crate::keys::Family;
 use crate::summaries::RecoveredSegment;
+use crate::unindexed::Unindexed;
 use crate::unsummarized::{List, Unsummarized};
 
 /// The contents of a store when it was opened.
@@ -33,6 +34,8 @@ pub(crate) fn recover(db: &Db) -> Result<Vec<RecoveredSegment>, ReadError> {
     };
     let unsummarized = segments.iter().filter(|found| found.summary.is_none()).map(|found| found.segment);
     *db.unsummarized.lock() = Unsummarized::recovered(list, unsummarized);
+    let windows = segments.iter().filter(|found| found.summary.is_some()).map(|found| found.segment.window);
+    *db.unindexed.lock() = Unindexed::recovered(windows.collect());
     segments.retain(|found| !found.held.is_empty());
     Ok(segments)
 }

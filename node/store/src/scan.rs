@@ -12,6 +12,7 @@ mod filter;
 mod hidden;
 mod in_order;
 mod list;
+mod narrow;
 mod news;
 mod old;
 mod outcome;
@@ -37,7 +38,7 @@ use std::time::{Duration, Instant};
 use logmesh_base::condition::Condition;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Counting, LineTest, LineText, Rows};
-use logmesh_base::segment::{SegmentId, Window};
+use logmesh_base::segment::SegmentId;
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 use twox_hash::XxHash3_64;
@@ -53,16 +54,16 @@ use crate::scan::hidden::KnownHidden;
 pub use crate::scan::hidden::{Hiding, Needed};
 use crate::scan::in_order::{ALONE, ALONE_FOR_FEW, Pace, in_order};
 pub use crate::scan::list::StreamRequest;
-pub(crate) use crate::scan::list::{batches, spans, spans_of_batches, streams};
+pub(crate) use crate::scan::list::{batches, label_texts, spans, spans_of_batches, streams};
+use crate::scan::narrow::Narrower;
 pub(crate) use crate::scan::news::news;
 pub use crate::scan::news::{News, NewsRequest};
 use crate::scan::outcome::Findings;
 pub use crate::scan::outcome::ScanOutcome;
 use crate::scan::overlaps::Overlaps;
-use crate::scan::plan::{Planner, Source, Unit, bounds_of, ordered};
+use crate::scan::plan::{Planner, Source, Unit, ordered};
 use crate::scan::read::Reader;
 use crate::scan::repeats::{Read, Repeats};
-use crate::scan::skip::Skipper;
 use crate::scan::sums::{Summed, sum_up};
 pub use crate::scan::suspects::Suspects;
 use crate::scan::unsealed::KnownKeys;
@@ -181,27 +182,10 @@ pub(crate) fn scan(
 ) -> Result<ScanOutcome, ReadError> {
     let began = Instant::now();
     let filter = LineFilter::new(request.tests);
-    let planner = Planner {
-        view,
-        caches,
-        request,
-        filter: &filter,
-        skipper: Skipper::new(request),
-        unerased: Default::default(),
-    };
+    let planner = Planner::new(view, caches, request, &filter);
     let reader = Reader::new(&planner);
     let mut scan = Scan { request, planner: &planner, reader, unordered, sink, findings: Findings::default() };
-    let segments = ordered(request.segments, &request.range, request.newest_first);
-    let mut rest = &segments[..];
-    // The first rounds are short, because many queries end after their first rows.
-    let mut units_min = if unordered.is_some() { ROUND_UNITS } else { 1 };
-    while !rest.is_empty() {
-        let units = planner.plan_windows(&mut rest, units_min, &mut scan.findings);
-        if (request.is_cancelled)() || scan.round(units, rest.first().map(|next| next.window)).is_break() {
-            break;
-        }
-        units_min = ROUND_UNITS.min(4 * units_min);
-    }
+    let _ = scan.run(&ordered(request.segments, &request.range, request.newest_first));
     (request.explain)(ScanDetails { total: began.elapsed(), ..std::mem::take(&mut scan.findings.details) });
     Ok(scan.findings.finish())
 }
@@ -217,8 +201,64 @@ struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    /// Reads the units of some windows. `next` is the window after them.
-    fn round(&mut self, mut units: Vec<Unit>, next: Option<Window>) -> ControlFlow<()> {
+    fn run(&mut self, mut later: &[SegmentId]) -> ControlFlow<()> {
+        let narrower = Narrower::new(self.planner, self.unordered.is_some());
+        // The first rounds are short, because many queries end after their first rows.
+        let mut units_min = if self.unordered.is_some() { ROUND_UNITS } else { 1 };
+        while !later.is_empty() {
+            let mut rest = &self.narrow(&narrower, &mut later, units_min)?[..];
+            while !rest.is_empty() {
+                let units = self.planner.plan_windows(&mut rest, units_min, &mut self.findings);
+                if (self.request.is_cancelled)() {
+                    return ControlFlow::Break(());
+                }
+                self.round(units, rest.first().or(later.first()).map(|next| self.planner.bounds(next)))?;
+                units_min = ROUND_UNITS.min(4 * units_min);
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Takes whole windows from the front of `later`, of which up to `count` have an index. Consults these, and passes on
+    /// their counts. Returns the segments in reading order.
+    fn narrow(
+        &mut self,
+        narrower: &Narrower<'_>,
+        later: &mut &[SegmentId],
+        count: usize,
+    ) -> ControlFlow<(), Vec<SegmentId>> {
+        let Self { request, planner, unordered, findings, .. } = self;
+        let (began, mut len, mut narrowed, mut times) = (Instant::now(), 0, BTreeMap::new(), BTreeMap::new());
+        let windows = later.chunk_by(|one, other| one.window == other.window).inspect(|same| len += same.len());
+        let windows = Vec::from_iter(windows.filter(|same| planner.view.may_have_index(same[0].window)).take(count));
+        let work = |same: &&[SegmentId]| {
+            let mut found = narrower.narrow(same).unwrap_or_default();
+            let rows = std::mem::take(&mut found.rows);
+            let flow = unordered.filter(|_| !rows.is_empty()).map_or(ControlFlow::Continue(()), |sink| sink(rows));
+            (flow, found)
+        };
+        // One window can take long, so the other cores do not wait for it.
+        in_order(Pace::Cores { alone: Duration::ZERO }, &windows, &work, &mut |_, (flow, found)| {
+            narrowed.extend(found.segments);
+            times.extend(found.times);
+            findings.add(found.findings);
+            request.check(findings)?;
+            flow
+        })?;
+        let mut segments = later.split_off(..len).expect("the windows are a part of the segments").to_vec();
+        let has_times = !times.is_empty();
+        (*planner.narrowed.write(), *planner.times.write()) = (narrowed, times);
+        if has_times && request.newest_first {
+            segments.sort_by_cached_key(|segment| Reverse(planner.bounds(segment).1));
+        } else if has_times {
+            segments.sort_by_cached_key(|segment| planner.bounds(segment).0);
+        }
+        findings.details.planning += began.elapsed();
+        ControlFlow::Continue(segments)
+    }
+
+    /// Reads the units of some windows. `next` has the bounds of the segment after them.
+    fn round(&mut self, mut units: Vec<Unit>, next: Option<(i64, i64)>) -> ControlFlow<()> {
         units.retain(|unit| self.request.suspects.is_none_or(|suspects| unit.may_have(suspects)));
         order(&mut units, self.request);
         if self.request.counting.is_some() {
@@ -236,7 +276,7 @@ impl Scan<'_> {
     }
 
     /// Reads the sorted units of a scan that counts entries.
-    fn count(&mut self, mut units: Vec<Unit>, next: Option<Window>) -> ControlFlow<()> {
+    fn count(&mut self, mut units: Vec<Unit>, next: Option<(i64, i64)>) -> ControlFlow<()> {
         self.planner.skip_blocks(&mut units, &mut self.findings);
         let (newest_first, mut repeats) = (self.request.newest_first, Repeats::default());
         let first_block = units.partition_point(|unit| !unit.has_spans());
@@ -329,9 +369,13 @@ fn order(units: &mut [Unit], request: &ScanRequest<'_>) {
     }
 }
 
-/// Returns [`Scanned::rest`] for each unit. `next` is the window after this one.
-fn rests<'a>(units: impl DoubleEndedIterator<Item = &'a Unit>, next: Option<Window>, newest_first: bool) -> Vec<i64> {
-    let mut rest = match (next.map(bounds_of), newest_first) {
+/// Returns [`Scanned::rest`] for each unit. `next` has the bounds of the segment after them.
+fn rests<'a>(
+    units: impl DoubleEndedIterator<Item = &'a Unit>,
+    next: Option<(i64, i64)>,
+    newest_first: bool,
+) -> Vec<i64> {
+    let mut rest = match (next, newest_first) {
         (Some((_, last)), true) => last,
         (Some((first, _)), false) => first,
         (None, true) => i64::MIN,

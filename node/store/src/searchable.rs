@@ -39,7 +39,8 @@ pub(crate) fn encode(rows: &[Row<'_>], entry: &mut BlockEntry, encoder: &mut Enc
         metadata_at: &metadata_at,
     };
     let encoded = encoder.encode(&rows)?;
-    entry.tally = Tally::of(&rows, entry.stream_ranges(), &entry.repeated, entry.first);
+    entry.tally = Tally::of(&rows, entry.stream_ranges(), &entry.repeated, entry.first)
+        .filter(|tally| tally.is_small(timestamps.len()));
     entry.filter_bytes = number(encoded.filter.len())?;
     escaped_rows::add(entry, &encoded.escaped_rows);
     Ok(encoded)

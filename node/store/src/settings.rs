@@ -38,6 +38,10 @@ pub struct Settings {
     pub header_cache_bytes: usize,
     /// The same for the extents of objects. The caches are separate, so that a query over years evicts no other headers.
     pub foreign_header_cache_bytes: usize,
+    /// Number of a tenant's streams from which a window gets an index. The headers of fewer streams fit into their cache.
+    pub index_streams_min: usize,
+    /// Maximum memory for building the index of a window. It leaves out the segments that do not fit.
+    pub index_bytes_max: usize,
     /// Size of the tail's write buffer. Should be at least four times the compressed size at which segments are sealed
     /// (measured).
     pub tail_memtable_bytes: usize,
@@ -61,12 +65,13 @@ impl Settings {
         let usual = Self::default();
         let caches = usual.block_cache_bytes + usual.header_cache_bytes + usual.foreign_header_cache_bytes;
         // RocksDB fills one buffer while it flushes another.
-        let all = caches + 2 * usual.tail_memtable_bytes;
+        let all = caches + usual.index_bytes_max + 2 * usual.tail_memtable_bytes;
         let scaled = |part: usize| (part as u128 * bytes as u128 / all as u128) as usize;
         Self {
             block_cache_bytes: scaled(usual.block_cache_bytes),
             header_cache_bytes: scaled(usual.header_cache_bytes),
             foreign_header_cache_bytes: scaled(usual.foreign_header_cache_bytes),
+            index_bytes_max: scaled(usual.index_bytes_max),
             // A larger buffer would need more free disk space before RocksDB resumes after a full disk.
             tail_memtable_bytes: scaled(usual.tail_memtable_bytes).min(usual.tail_memtable_bytes),
             ..usual
@@ -89,6 +94,8 @@ impl Default for Settings {
             block_cache_bytes: 16 << 20,
             header_cache_bytes: 96 << 20,
             foreign_header_cache_bytes: 24 << 20,
+            index_streams_min: 256,
+            index_bytes_max: 32 << 20,
             tail_memtable_bytes: 32 << 20,
             wal_bytes_max: 256 << 20,
             open_files_max: 512,

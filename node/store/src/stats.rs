@@ -31,6 +31,8 @@ pub struct Stats {
     pub quarantined: u64,
     /// Segments whose ledgers a start would read.
     pub unsummarized_segments: u64,
+    /// Windows whose index may have to be built.
+    pub unindexed_windows: u64,
     /// Bytes that wait for the writer.
     pub queue_bytes: u64,
     /// Size of the write buffers.

@@ -252,6 +252,18 @@ impl Store {
         scan_accepted(&self.scan_view(), &self.inner.scan_caches, request, wanted, sink)
     }
 
+    /// Passes the values of the label `name`, or else the names of all labels, to `sink`, as far as window indexes list them.
+    /// Returns the other segments, whose streams the caller must list.
+    pub fn label_texts(
+        &self,
+        request: StreamRequest<'_>,
+        name: Option<&str>,
+        segments: &[SegmentId],
+        sink: &mut dyn FnMut(&str),
+    ) -> Vec<SegmentId> {
+        crate::scan::label_texts(&self.scan_view(), (request, name), segments, sink)
+    }
+
     /// Passes the requested streams of `segments` to `sink`, each once. In the outcome, only `damaged` and `unreadable` are
     /// set.
     pub fn streams(
@@ -367,6 +379,12 @@ impl Store {
     /// be due. Does nothing before format 7.
     pub fn summarize(&self, quiet: std::time::Duration) -> Result<bool, WriteError> {
         self.db().summarize(quiet)
+    }
+
+    /// Builds the indexes of some windows from the segments that have summaries. A window that has not changed for `quiet` gets
+    /// all of them indexed. Returns whether more may be due.
+    pub fn index(&self, quiet: std::time::Duration) -> Result<bool, WriteError> {
+        self.db().index(quiet)
     }
 
     /// Saves summaries, and frees the space of the write-ahead log and of sealed batches, as far as that is quick.

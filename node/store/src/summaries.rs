@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use logmesh_base::codec;
 use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::{Ledger, SegmentSummary};
-use logmesh_base::segment::SegmentId;
+use logmesh_base::segment::{SegmentId, Window};
 use logmesh_base::seq_set::SeqSet;
 use rocksdb::WriteBatch;
 
@@ -42,6 +42,11 @@ impl RecoveredSegment {
         found
     }
 
+    fn decode(segment: SegmentId, value: &[u8]) -> Option<Self> {
+        let (held, extents, summary) = codec::decode(SETTING_VERSION, value).ok()?;
+        Some(Self { segment, held, extents, summary: Some(summary) })
+    }
+
     pub(crate) fn add(&mut self, held: &Held) {
         match held {
             Held::Batch(seq, _) => _ = self.held.insert(*seq),
@@ -57,7 +62,7 @@ impl View<'_> {
     /// Returns all segments from their summaries, or `None` if the store does not list them all. Includes dropped segments
     /// that still have a placeholder.
     pub(crate) fn summarized(&self) -> Result<Option<Vec<RecoveredSegment>>, ReadError> {
-        if self.value(Family::Settings, SUMMARIES.start)?.is_none() {
+        if !self.has_summaries()? {
             return Ok(None);
         }
         let mut segments = Vec::new();
@@ -67,12 +72,33 @@ impl View<'_> {
                 continue;
             }
             let segment = key.last_chunk().map(SegmentId::from_bytes).ok_or(ReadError::LedgerDamaged)?;
-            segments.push(match codec::decode(SETTING_VERSION, &value) {
-                Ok((held, extents, summary)) => RecoveredSegment { segment, held, extents, summary: Some(summary) },
-                Err(_) => RecoveredSegment::of(segment, &self.held(&segment)?),
+            segments.push(match RecoveredSegment::decode(segment, &value) {
+                Some(found) => found,
+                None => RecoveredSegment::of(segment, &self.held(&segment)?),
             });
         }
         Ok(Some(segments))
+    }
+
+    /// Returns whether the summaries are valid.
+    pub(crate) fn has_summaries(&self) -> Result<bool, ReadError> {
+        Ok(self.value(Family::Settings, SUMMARIES.start)?.is_some())
+    }
+
+    /// Returns the segments of a window that have a summary and no tail, in order.
+    pub(crate) fn sealed_in(&self, window: Window) -> Result<Vec<RecoveredSegment>, ReadError> {
+        let [start, end] = [0, 1].map(|next| [SUMMARIES.start, &window.0.saturating_add(next).to_be_bytes()].concat());
+        let mut segments = Vec::new();
+        for item in self.range(Family::Settings, &start, &end) {
+            let (key, value) = item?;
+            segments
+                .extend(key.last_chunk().and_then(|id| RecoveredSegment::decode(SegmentId::from_bytes(id), &value)));
+        }
+        let is_valid = self.has_summaries()?;
+        segments
+            .retain(|found| is_valid && found.held.len() == found.extents.iter().map(|seqs| seqs.len() as u64).sum());
+        segments.sort_unstable_by_key(|found| found.segment);
+        Ok(segments)
     }
 
     /// Returns the extents of `segment` in order. Skips extents with an unreadable header.
@@ -130,7 +156,10 @@ impl Db {
             }
         }
         self.write(batch)?;
-        summaries.iter().for_each(|(segment, ..)| self.unsummarized.lock().remove(segment));
+        for (segment, ..) in &summaries {
+            self.unindexed.lock().note(segment.window);
+            self.unsummarized.lock().remove(segment);
+        }
         Ok(true)
     }
 
@@ -156,9 +185,6 @@ impl Db {
 
     /// Makes all summaries invalid, because a salvage or an older release may have changed their segments.
     pub(crate) fn forget_summaries(&self) -> Result<(), WriteError> {
-        if self.view().value(Family::Settings, SUMMARIES.start)?.is_none() {
-            return Ok(());
-        }
         let mut batch = WriteBatch::default();
         batch.delete_cf(self.family(Family::Settings), SUMMARIES.start);
         self.write(batch)

@@ -28,7 +28,7 @@ pub(crate) struct Cell {
     /// The index of the stream in the block.
     pub(crate) stream: u16,
     /// Counted from the first slot of the block.
-    slot: u8,
+    pub(crate) slot: u8,
     /// The index in [`Tally::levels`].
     pub(crate) level: u8,
     pub(crate) count: u32,
@@ -36,7 +36,7 @@ pub(crate) struct Cell {
 
 impl Tally {
     /// Counts the rows of a block, except the `repeated` ones. `streams` has the rows of each stream, and `first` is the first
-    /// time of the block. Returns `None` if the tally would be too large to save time.
+    /// time of the block. Returns `None` if it has too many streams, levels or names.
     pub(crate) fn of(
         rows: &logmesh_blocks::Rows<'_>,
         streams: impl Iterator<Item = Range<usize>>,
@@ -59,7 +59,12 @@ impl Tally {
                 tally.cells.extend(cells.filter(|cell| cell.count > 0));
             }
         }
-        (tally.cells.len() * ROWS_PER_CELL_MIN <= rows.timestamps.len()).then_some(tally)
+        Some(tally)
+    }
+
+    /// Whether reading the tally of a block with this many rows saves time.
+    pub(crate) fn is_small(&self, row_count: usize) -> bool {
+        self.cells.len() * ROWS_PER_CELL_MIN <= row_count
     }
 
     /// Collects the levels and the other names. Returns the level of each metadata, or `None` if there are too many.
@@ -130,20 +135,24 @@ impl Tally {
 impl Cell {
     /// Returns the times in the cell's slot. `first` is the first time of the block.
     pub(crate) fn times(&self, first: i64) -> RangeInclusive<i64> {
-        let slot = slot_of(first) + i64::from(self.slot);
-        let border = slot.div_euclid(2).saturating_mul(HALF_MINUTE);
-        if slot % 2 == 0 { border..=border } else { border.saturating_add(1)..=border.saturating_add(HALF_MINUTE - 1) }
+        times_of(slot_of(first) + i64::from(self.slot))
     }
+}
+
+/// Returns the times in a slot.
+pub(crate) fn times_of(slot: i64) -> RangeInclusive<i64> {
+    let border = slot.div_euclid(2).saturating_mul(HALF_MINUTE);
+    if slot % 2 == 0 { border..=border } else { border.saturating_add(1)..=border.saturating_add(HALF_MINUTE - 1) }
 }
 
 /// Returns the number of a time's slot. Each half minute is a slot. So is each border between two of them, because ranges
 /// in LogQL include their end, and the bars of the page include their start.
-fn slot_of(time: i64) -> i64 {
+pub(crate) fn slot_of(time: i64) -> i64 {
     2 * time.div_euclid(HALF_MINUTE) + i64::from(time % HALF_MINUTE != 0)
 }
 
 /// The width of a bar when the page shows one hour.
-const HALF_MINUTE: i64 = 30_000_000_000;
+pub(crate) const HALF_MINUTE: i64 = 30_000_000_000;
 /// Maximum levels in a tally. Nodes detect eight, but clients can send others.
 const LEVELS_MAX: usize = 16;
 /// Maximum size of a level, and of the other names.

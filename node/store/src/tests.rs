@@ -22,4 +22,5 @@ mod salvage;
 mod scans;
 mod summaries;
 mod tails;
+mod window_index;
 mod world;

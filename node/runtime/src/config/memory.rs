@@ -13,7 +13,7 @@ pub struct MemoryShares {
     pub comparisons: usize,
     /// The bodies and decoded records of pushes.
     pub pushes: usize,
-    /// The store's caches and write buffers.
+    /// The store's caches and write buffers, and the index that it builds.
     pub store: usize,
 }
 
@@ -24,7 +24,7 @@ impl MemoryShares {
         Self {
             queries: share(memory_bytes, [32, 192, 512]),
             aggregates: share(memory_bytes, [4, 32, 128]),
-            store: share(memory_bytes, [25, 125, 200]),
+            store: share(memory_bytes, [29, 145, 232]),
             // More memory would not make these faster.
             scans: share(capped, [80, 160, 320]),
             comparisons: share(capped, [4, 24, 48]),

@@ -31,6 +31,8 @@ pub struct Health {
     pub stuck_segments: Gauge,
     /// Segments whose ledgers a start would read.
     pub unsummarized_segments: Gauge,
+    /// Windows whose index may have to be built.
+    pub unindexed_hours: Gauge,
     /// Whether some data has gone unchecked for longer than the scrub period.
     pub scrub_overdue: Gauge,
     pub failing_rules: Gauge,
@@ -84,6 +86,7 @@ impl Health {
                 "store_unsummarized_segments",
                 "Segments without a current summary, whose ledgers a start would read",
             ),
+            unindexed_hours: gauge("store_unindexed_hours", "Hours of logs whose index may have to be built"),
             scrub_overdue: gauge(
                 "scrub_overdue",
                 "1 if some data has gone unchecked for longer than store.scrub_period",

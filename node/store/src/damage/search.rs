@@ -32,6 +32,8 @@ pub enum Form {
     Setting,
     /// The labels in the header of an extent.
     Header,
+    /// A page of a window index.
+    WindowIndex,
     /// The lines or the metadata of a block.
     Block,
     /// The same in a pack.
@@ -101,6 +103,9 @@ impl Search<'_> {
             _ if key[0].is_ascii_lowercase() => {
                 self.look(Form::Setting, path, &value);
                 self.look_into_frames(Form::Setting, path, &value);
+            }
+            _ if key.get(4..BATCH_KEY_BYTES).is_some_and(|rest| rest.iter().all(|byte| *byte == 0xff)) => {
+                self.look_into_frames(Form::WindowIndex, path, &value);
             }
             BATCH_KEY_BYTES => self.look(batch, path, &unpacked(1)),
             length if length == 8 + BATCH_KEY_BYTES => self.look(Form::Quarantined, path, &unpacked(2)),

@@ -24,7 +24,6 @@ use crate::scan::filter::LineFilter;
 use crate::scan::outcome::{Batches, Findings};
 use crate::scan::plan::{Planner, Source, Unit, ordered};
 use crate::scan::read::Reader;
-use crate::scan::skip::Skipper;
 use crate::scan::{ScanCaches, ScanOutcome, ScanRequest};
 
 /// The work that is left for the next page. Any store that has the batches can continue it. One that has sealed them
@@ -68,14 +67,7 @@ pub type AcceptedSink<'a> = dyn FnMut(Rows, &[Option<Timestamp>], usize) -> Cont
 /// Divides all batches of the requested segments into portions.
 pub(crate) fn portions(view: &View<'_>, caches: &ScanCaches, request: &ScanRequest<'_>) -> (Vec<Portion>, ScanOutcome) {
     let (filter, mut portions, mut findings) = (LineFilter::new(&[]), Vec::new(), Findings::default());
-    let planner = Planner {
-        view,
-        caches,
-        request,
-        filter: &filter,
-        skipper: Skipper::new(request),
-        unerased: Default::default(),
-    };
+    let planner = Planner::new(view, caches, request, &filter);
     let reader = Reader::new(&planner);
     for segment in ordered(request.segments, &request.range, false) {
         let (held, units) = plan(&planner, &segment, &SeqSet::from_range(0..u32::MAX), &mut findings);
@@ -104,14 +96,7 @@ pub(crate) fn scan_accepted(
     sink: &mut AcceptedSink<'_>,
 ) -> Page {
     let (request, filter) = (&ScanRequest { counting: None, ..request.clone() }, LineFilter::new(request.tests));
-    let planner = Planner {
-        view,
-        caches,
-        request,
-        filter: &filter,
-        skipper: Skipper::new(request),
-        unerased: Default::default(),
-    };
+    let planner = Planner::new(view, caches, request, &filter);
     let (reader, earlier) = (Reader::new(&planner), &wanted.marks);
     let (findings, unread, marks, order, is_full) = Default::default();
     let mut scan = Scan { view, request, reader, sink, earlier, findings, unread, marks, order, is_full };

@@ -110,6 +110,12 @@ impl Planner<'_> {
         Ok(hidden)
     }
 
+    /// Returns whether the extents of a segment may have deleted records from `first` to `last`.
+    pub(super) fn may_hide(&self, segment: &SegmentId, first: Timestamp, last: Timestamp) -> bool {
+        let covers = |all| self.unerased(all, segment).as_deref().unwrap_or(all).version(first, last).is_some();
+        self.request.hiding.is_some_and(covers)
+    }
+
     /// Returns the deletions whose records the extents of a segment may have, or `None` for all.
     fn unerased(&self, all: &dyn Hiding, segment: &SegmentId) -> Option<Arc<dyn Hiding>> {
         let key = (*self.unerased.keys.lock().entry(*segment).or_insert_with(|| self.view.checked_for(segment)))?;

@@ -12,12 +12,14 @@ use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 
 use crate::catalog::{ByStream, Contents, Listed, Times, address};
+use crate::contents::Narrowed;
 use crate::db::View;
 use crate::error::ReadError;
 use crate::scan::in_order::{Pace, in_order};
 use crate::scan::outcome::{Findings, ScanOutcome};
-use crate::scan::plan::ordered;
+use crate::scan::plan::{bounds_of, ordered};
 use crate::tail_run::TenantRun;
+use crate::window_index::WindowIndex;
 
 /// Which streams to list.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +40,7 @@ pub(crate) fn streams(
     sink: &mut dyn FnMut(&Labels),
 ) -> ScanOutcome {
     let mut listing = Listing::new(request);
-    let segments = ordered(segments, &request.range, false);
+    let segments = beyond_indexes(view, request, segments, |index, same| listing.add_window(index, same));
     let find = |segment: &SegmentId| view.contents(segment, &request.range);
     let mut add = |at: usize, contents: Result<Contents, ReadError>| {
         match contents {
@@ -59,6 +61,43 @@ pub(crate) fn streams(
     listing.findings.finish()
 }
 
+/// Passes the values of the label `name`, or else the names of all labels, to `sink`, as far as window indexes list them.
+/// Returns the other segments.
+pub(crate) fn label_texts(
+    view: &View<'_>,
+    (request, name): (StreamRequest<'_>, Option<&str>),
+    segments: &[SegmentId],
+    sink: &mut dyn FnMut(&str),
+) -> Vec<SegmentId> {
+    beyond_indexes(view, request, segments, |index, same| {
+        let is_whole = index.cover.segments.iter().all(|segment| same.binary_search(segment).is_ok());
+        let (mut names, within) = (is_whole.then(|| index.names())??, index.within(&request.range));
+        let texts = match name.map(|name| names.remove(name)) {
+            None => names.into_iter().map(|(name, (active, _))| (name, active)).collect(),
+            Some(Some((_, values))) => values?,
+            Some(None) => return Some(()),
+        };
+        texts.iter().filter(|(_, active)| *active & within != 0).for_each(|(text, _)| sink(text));
+        Some(())
+    })
+}
+
+/// Passes the index of each window to `answer`, with the sorted segments of the window. Returns the segments in the time
+/// range for which no index has answered.
+fn beyond_indexes(
+    view: &View<'_>,
+    request: StreamRequest<'_>,
+    segments: &[SegmentId],
+    mut answer: impl FnMut(&WindowIndex<'_>, &[SegmentId]) -> Option<()>,
+) -> Vec<SegmentId> {
+    let mut rest = Vec::new();
+    for same in ordered(segments, &request.range, false).chunk_by(|one, other| one.window == other.window) {
+        let index = view.window_index(same[0].window, request.tenant).filter(|index| answer(index, same).is_some());
+        rest.extend(same.iter().filter(|segment| !index.as_ref().is_some_and(|index| index.cover.has(segment))));
+    }
+    rest
+}
+
 /// Returns the requested streams of a segment, with the times of their records.
 pub(crate) fn spans(
     view: &View<'_>,
@@ -74,7 +113,15 @@ pub(crate) fn spans(
 /// Returns the batches of each segment, or `None` if any is known to be damaged or cannot be listed. A scan of `range` follows.
 pub(crate) fn batches(view: &View<'_>, segments: &[SegmentId], range: &TimeRange) -> Option<Vec<SeqSet>> {
     let (never, mut all) = (TimeRange { start: Timestamp::MIN, end: Timestamp::MIN }, Vec::new());
+    let mut indexed: HashMap<SegmentId, Narrowed, RandomState> = HashMap::default();
+    beyond_indexes(view, StreamRequest { tenant: "", range: *range, required: &[] }, segments, |index, _| {
+        indexed.extend(Narrowed::of(&index.cover, &vec![false; index.cover.extents.len()]));
+        Some(())
+    });
     let find = |segment: &SegmentId| {
+        if let Some(Narrowed { held, .. }) = indexed.get(segment) {
+            return Some(held.clone());
+        }
         let contents = view.sealed_contents(segment, &never).or_else(|| view.contents(segment, range).ok())?;
         contents.damaged.is_empty().then_some(contents.held)
     };
@@ -163,12 +210,38 @@ impl<'a> Listing<'a> {
             if !times.overlaps(&self.request.range) {
                 continue;
             }
-            if let Some(at) = self.by_bytes.get(bytes) {
-                self.streams[*at].1.widen(times);
-            } else if let Ok(labels) = Labels::from_bytes(bytes) {
-                self.by_bytes.insert(bytes.to_vec(), self.streams.len());
-                self.streams.push((Arc::new(labels), times));
+            self.add_bytes(bytes, times);
+        }
+    }
+
+    /// Adds the streams of those of `segments` that an index covers, with the times of the whole window.
+    fn add_window(&mut self, index: &WindowIndex<'_>, segments: &[SegmentId]) -> Option<()> {
+        let (cover, mut numbers) = (&index.cover, index.candidates(self.request.required)?);
+        let is_requested = Vec::from_iter(cover.segments.iter().map(|segment| segments.binary_search(segment).is_ok()));
+        if is_requested.contains(&false) && !numbers.is_empty() {
+            let extents = index.bins()?.bins.into_iter().map(|bin| cover.extents[bin.extent as usize]);
+            let is_wanted = Vec::from_iter(extents.map(|extent| is_requested[extent.segment as usize]));
+            let all = std::mem::take(&mut numbers);
+            index.counts(&all, |at, counts| {
+                numbers.extend(counts.iter().any(|(bin, _)| is_wanted[*bin as usize]).then_some(all[at]));
+                Some(())
+            })?;
+        }
+        let (within, (first, last)) = (index.within(&self.request.range), bounds_of(index.window));
+        index.streams(&numbers, |_, stream| {
+            if stream.active & within != 0 {
+                self.add_bytes(stream.labels, Times { first, last });
             }
+            Some(())
+        })
+    }
+
+    fn add_bytes(&mut self, bytes: &[u8], times: Times) {
+        if let Some(at) = self.by_bytes.get(bytes) {
+            self.streams[*at].1.widen(times);
+        } else if let Ok(labels) = Labels::from_bytes(bytes) {
+            self.by_bytes.insert(bytes.to_vec(), self.streams.len());
+            self.streams.push((Arc::new(labels), times));
         }
     }
 }

@@ -11,6 +11,7 @@ use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::TimeRange;
 
 use crate::catalog::{ByStream, Contents, Listed, Times, address};
+use crate::contents::Narrowed;
 use crate::db::View;
 use crate::error::ReadError;
 use crate::footprints::{Footprint, Precision, Summary};
@@ -61,7 +62,12 @@ pub(crate) fn news(view: &View<'_>, request: NewsRequest<'_>) -> News {
     }
     let (range, mut collector) = (request.streams.range, Collector::new(view, request));
     let segments = ordered(request.segments, &range, false);
-    let find = |segment: &SegmentId| view.contents(segment, &range);
+    let windows = segments.chunk_by(|one, other| one.window == other.window).take_while(|_| !(request.is_cancelled)());
+    let narrowed = BTreeMap::from_iter(windows.filter_map(|same| collector.add_window(same)).flatten());
+    let find = |segment: &SegmentId| match narrowed.get(segment) {
+        Some(narrowed) => view.narrowed_contents(narrowed, &range),
+        None => view.contents(segment, &range),
+    };
     let mut add = |at: usize, contents: Result<Contents, ReadError>| {
         match contents {
             Ok(contents) => collector.add_segment(&segments[at], &contents),
@@ -115,6 +121,43 @@ impl<'a> Collector<'a> {
         let (batches, streams, by_bytes, by_address, footprint_count, findings) = Default::default();
         let times = [(first, last)];
         Self { view, request, times, unknown_times, batches, streams, by_bytes, by_address, footprint_count, findings }
+    }
+
+    /// Adds the footprints that the index of a window has, unless they must be precise. Returns the segments of which only some
+    /// headers are needed then.
+    fn add_window(&mut self, segments: &[SegmentId]) -> Option<Vec<(SegmentId, Narrowed)>> {
+        let NewsRequest { streams: StreamRequest { tenant, range, required }, only, known, precision, .. } =
+            self.request;
+        let index = self.view.window_index(segments[0].window, tenant)?;
+        // Whether each extent is known, or `None` if it needs no footprints.
+        let extents = Vec::from_iter(index.cover.extents.iter().map(|extent| {
+            let id = index.cover.id(extent);
+            segments.binary_search(&id.segment).ok().filter(|_| extent.times().overlaps(&range))?;
+            let wanted = Some(self.view.wanted(&id, only.get(&id.segment))).filter(|wanted| !wanted.is_empty())?;
+            let is_known = known.get(&id.segment).is_some_and(|known| known.is_superset(&wanted));
+            (!is_known || !self.is_within_known((extent.first, extent.last))).then_some(is_known)
+        }));
+        let (mut needed, mut selected) = (vec![false; extents.len()], (Vec::new(), Vec::new()));
+        if extents.iter().any(Option::is_some) {
+            index.streams(&index.candidates(required)?, |number, stream| {
+                selected.extend(self.stream(stream.labels).map(|at| (number, at)));
+                Some(())
+            })?;
+        }
+        let bins = if selected.0.is_empty() { Vec::new() } else { index.bins()?.bins };
+        let bins = Vec::from_iter(bins.iter().map(|bin| (bin.extent as usize, index.times_of(bin))));
+        index.counts(&selected.0, |at, counts| {
+            for (extent, Times { first, last }) in counts.iter().map(|(bin, _)| bins[*bin as usize]) {
+                match extents[extent] {
+                    Some(is_known) if precision == Precision::Streams => {
+                        self.add(selected.1[at], Footprint::of_times(0, first, last), is_known);
+                    }
+                    state => needed[extent] = state.is_some(),
+                }
+            }
+            Some(())
+        })?;
+        Some(Narrowed::of(&index.cover, &needed))
     }
 
     fn add_segment(&mut self, segment: &SegmentId, contents: &Contents) {

@@ -1,6 +1,7 @@
 //! Plans a scan: what to read in each window, and in which order.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -10,8 +11,10 @@ use logmesh_base::record::Labels;
 use logmesh_base::segment::{ExtentId, SegmentId, Window};
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
+use parking_lot::RwLock;
 
 use crate::catalog::{ByStream, Contents, Listed, Times, address};
+use crate::contents::Narrowed;
 use crate::db::View;
 use crate::header::BlockEntry;
 use crate::scan::filter::LineFilter;
@@ -29,6 +32,11 @@ pub(crate) struct Planner<'a> {
     pub(crate) filter: &'a LineFilter<'a>,
     pub(crate) skipper: Skipper,
     pub(crate) unerased: Unerased,
+    /// The segments of the next windows in which an index has ruled out extents.
+    pub(crate) narrowed: RwLock<BTreeMap<SegmentId, Narrowed>>,
+    /// The first and last times of the next segments, as far as indexes have them. Empty for a scan that counts entries, which
+    /// must compare a whole window. Other scans can end a round before these segments.
+    pub(crate) times: RwLock<BTreeMap<SegmentId, (i64, i64)>>,
 }
 
 /// The plan for some segments.
@@ -56,17 +64,33 @@ struct Round<'a> {
 
 impl Round<'_> {
     /// Notes that the next segment is planned. Its units follow the first `units_before`.
-    fn end_segment(&mut self, request: &ScanRequest<'_>, units_before: usize) {
-        let units = &self.plan.units;
+    fn end_segment(&mut self, planner: &Planner<'_>, units_before: usize) {
+        let (units, request) = (&self.plan.units, planner.request);
         self.compares_all |= request.counting.is_some() && !units[units_before..].iter().all(Unit::has_spans);
-        let ends_window = self.rest.get(1).is_none_or(|next| next.window != self.rest[0].window);
+        let is_apart = |next: &SegmentId| next.window != self.rest[0].window || planner.times.read().contains_key(next);
+        let may_end = self.rest.get(1).is_none_or(is_apart);
         self.rest = &self.rest[1..];
-        self.is_done = ends_window && (self.compares_all || units.len() >= self.units_min) || (request.is_cancelled)();
+        self.is_done = may_end && (self.compares_all || units.len() >= self.units_min) || (request.is_cancelled)();
     }
 }
 
-impl Planner<'_> {
-    /// Removes whole windows from the front of `segments` until they have at least `units_min` units, and returns these.
+impl<'a> Planner<'a> {
+    pub(crate) fn new(
+        view: &'a View<'a>,
+        caches: &'a ScanCaches,
+        request: &'a ScanRequest<'a>,
+        filter: &'a LineFilter<'a>,
+    ) -> Self {
+        let (unerased, narrowed, times) = Default::default();
+        Self { view, caches, request, filter, skipper: Skipper::new(request), unerased, narrowed, times }
+    }
+
+    /// Returns the earliest and latest timestamp that the records of a segment can have.
+    pub(crate) fn bounds(&self, segment: &SegmentId) -> (i64, i64) {
+        self.times.read().get(segment).copied().unwrap_or_else(|| bounds_of(segment.window))
+    }
+
+    /// Removes windows from the front of `segments` until they have at least `units_min` units, and returns these.
     pub(crate) fn plan_windows(
         &self,
         segments: &mut &[SegmentId],
@@ -88,6 +112,13 @@ impl Planner<'_> {
 
     /// Returns the contents of a known segment with few streams. A quiet host has such a segment for each hour.
     fn small(&self, segment: &SegmentId) -> Option<Contents> {
+        if let Some(narrowed) = self.narrowed.read().get(segment) {
+            return narrowed
+                .needed
+                .is_empty()
+                .then(|| self.view.narrowed_contents(narrowed, &self.request.range))?
+                .ok();
+        }
         self.view.sealed_contents(segment, &self.request.range).filter(|contents| {
             let blocks = contents.headers.iter().flat_map(|listed| &listed.filed.header.blocks);
             blocks.clone().count() <= SMALL_BLOCKS_MAX
@@ -99,7 +130,7 @@ impl Planner<'_> {
     fn add_small(&self, contents: Contents, round: &mut Round<'_>) {
         let units_before = round.plan.units.len();
         self.plan_contents(&round.rest[0], contents, &mut round.plan);
-        round.end_segment(self.request, units_before);
+        round.end_segment(self, units_before);
     }
 
     /// Plans the next segments on all cores, until only small ones follow. Ending discards the plans that are ahead.
@@ -109,7 +140,7 @@ impl Planner<'_> {
                 let units_before = round.plan.units.len();
                 round.plan.units.extend(plan.units);
                 round.plan.findings.add(plan.findings);
-                round.end_segment(self.request, units_before);
+                round.end_segment(self, units_before);
                 let ends = round.is_done || round.rest.iter().take(SMALL_RUN).all(|next| self.small(next).is_some());
                 if ends { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             });
@@ -150,9 +181,19 @@ impl Planner<'_> {
         findings.details.skipping += began.elapsed();
     }
 
+    /// Returns the units of a segment. If some cannot be found now, one for the whole window stands for them.
+    pub(super) fn units_of(&self, segment: &SegmentId) -> Vec<Unit> {
+        let (Plan { mut units, findings, .. }, (first, last)) = (self.plan(segment), bounds_of(segment.window));
+        if !findings.finish().unreadable.is_empty() {
+            units.push(Unit::new(first, last, Source::Tail(*segment, Vec::new())));
+        }
+        units
+    }
+
     fn plan(&self, segment: &SegmentId) -> Plan {
-        let mut plan = Plan::default();
-        match self.view.contents(segment, &self.request.range) {
+        let (mut plan, range) = (Plan::default(), &self.request.range);
+        let narrowed = self.narrowed.read().get(segment).map(|narrowed| self.view.narrowed_contents(narrowed, range));
+        match narrowed.unwrap_or_else(|| self.view.contents(segment, range)) {
             Ok(contents) => self.plan_contents(segment, contents, &mut plan),
             Err(error) => {
                 tracing::warn!(%segment, %error, "cannot scan a segment");
@@ -163,13 +204,13 @@ impl Planner<'_> {
         plan
     }
 
-    fn needs_any(&self, (first, last): (i64, i64)) -> bool {
+    pub(super) fn needs_any(&self, (first, last): (i64, i64)) -> bool {
         let (first, last) = (Timestamp::from_nanos(first), Timestamp::from_nanos(last));
         self.request.counting.is_none_or(|counting| counting.needs_any(first, last))
     }
 
     /// Returns the requested batches of a segment, unless all are requested.
-    fn only(&self, segment: &SegmentId) -> Option<&SeqSet> {
+    pub(super) fn only(&self, segment: &SegmentId) -> Option<&SeqSet> {
         self.request.only?.get(segment)
     }
 

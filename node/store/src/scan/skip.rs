@@ -2,7 +2,7 @@
 
 use logmesh_base::condition::Condition;
 use logmesh_base::rows::{LinePattern, LineTest};
-use logmesh_blocks::{Filter, Probe};
+use logmesh_blocks::{Filter, Index, Indexed, Probe};
 
 use crate::catalog::{Kept, Listed};
 use crate::db::View;
@@ -65,25 +65,38 @@ impl Skipper {
             chosen.listed.directories[block.tenant as usize].may_have_label(name)
                 && values.any(|value| wanted.is_none_or(|wanted| value.eq_ignore_ascii_case(wanted)))
         };
-        self.ask_index(&IndexReader::new(view, &chosen.listed, &has_label), blocks)
+        let reader = IndexReader::new(view, &chosen.listed, &has_label);
+        reader.head().map_or_else(|| vec![Verdict::Read; blocks.len()], |head| self.ask_index(&head, &reader, blocks))
+    }
+
+    /// Whether the scan searches for an id.
+    pub(crate) fn has_id(&self) -> bool {
+        [&self.text, &self.fields].into_iter().flatten().any(Probe::has_id)
     }
 
     /// If the scan searches for an id that a tenant lacks in an extent, returns the verdicts for its blocks. This spares such
     /// a search the work for each stream of the extent.
     pub(crate) fn without_id(&self, view: &View<'_>, listed: &Listed, tenant: usize) -> Option<Vec<Verdict>> {
-        [&self.text, &self.fields].into_iter().flatten().find(|probe| probe.has_id())?;
+        if !self.has_id() {
+            return None;
+        }
         let blocks = listed.filed.header.blocks.iter().enumerate();
         let blocks = Vec::from_iter(blocks.filter_map(|(at, block)| (block.tenant as usize == tenant).then_some(at)));
         let has_label = |_: usize, name: &str, _: Option<&str>| listed.directories[tenant].may_have_label(name);
-        let verdicts = self.ask_index(&IndexReader::new(view, listed, &has_label), &blocks);
+        let reader = IndexReader::new(view, listed, &has_label);
+        self.skipping_all(&*reader.head()?, &reader, &blocks)
+    }
+
+    /// Returns the verdicts for these blocks if the scan reads none of them.
+    pub(crate) fn skipping_all(&self, index: &Index, reader: &dyn Indexed, blocks: &[usize]) -> Option<Vec<Verdict>> {
+        let verdicts = self.ask_index(index, reader, blocks);
         (!verdicts.contains(&Verdict::Read)).then_some(verdicts)
     }
 
-    fn ask_index(&self, reader: &IndexReader<'_>, blocks: &[usize]) -> Vec<Verdict> {
+    fn ask_index(&self, index: &Index, reader: &dyn Indexed, blocks: &[usize]) -> Vec<Verdict> {
         let mut verdicts = vec![Verdict::Read; blocks.len()];
-        let Some(index) = reader.head() else { return verdicts };
         for (probe, skipped) in [(&self.text, Verdict::LacksText), (&self.fields, Verdict::LacksFields)] {
-            let Some(mut candidates) = probe.as_ref().map(|probe| probe.candidates(&index, reader)) else { continue };
+            let Some(mut candidates) = probe.as_ref().map(|probe| probe.candidates(index, reader)) else { continue };
             for (verdict, at) in verdicts.iter_mut().zip(blocks) {
                 if *verdict == Verdict::Read && !candidates.includes(*at) {
                     *verdict = skipped;

@@ -38,7 +38,7 @@ impl Counting for Total {
 }
 
 /// Deletes the lines that end with this byte.
-struct Ending(u8);
+pub(super) struct Ending(pub(super) u8);
 
 impl Hiding for Ending {
     fn without(&self, _erased: &[DeletionId]) -> Arc<dyn Hiding> {

@@ -1,0 +1,336 @@
+//! Builds a [window index](crate::window_index) from the headers of extents. Never writes.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::BuildHasher;
+
+use foldhash::fast::RandomState;
+use logmesh_base::codec;
+use logmesh_base::record::{Labels, metadata_pairs, put_metadata};
+use logmesh_base::segment::{ExtentId, Window};
+use logmesh_base::varint::{put_bytes, put_u64};
+use logmesh_blocks::RowSet;
+
+use crate::catalog::Times;
+use crate::columns::Encoder;
+use crate::cores;
+use crate::db::View;
+use crate::extent::Filed;
+use crate::index::DetachedIndex;
+use crate::keys::IndexPage;
+use crate::pieces::StoredPart;
+use crate::searchable;
+use crate::spans::Span;
+use crate::summaries::RecoveredSegment;
+use crate::tally::{Tally, slot_of};
+use crate::window_index::{
+    Bin, Bins, Cover, Covered, Halves, Names, PAGE_ITEMS, Stream, VERSION, halves, label_hash, postings_pages,
+};
+
+/// Returns the stored pages of an index of as many of these segments as fit into its memory. Returns no pages if the window
+/// has few streams, and `None` if a header cannot be read.
+pub(crate) fn build(
+    view: &View<'_>,
+    window: Window,
+    mut segments: &[RecoveredSegment],
+) -> Option<Vec<(IndexPage, Vec<u8>)>> {
+    if !has_many_streams(view, segments)? {
+        return Some(Vec::new());
+    }
+    let builder = loop {
+        let mut builder =
+            Builder { view, window, cover: Cover::default(), heads: Vec::new(), tenants: BTreeMap::new() };
+        match builder.add_all(segments)? {
+            whole if whole == segments.len() => break builder,
+            whole => segments = &segments[..whole],
+        }
+    };
+    let mut pages = Pages { encoder: Encoder::new().ok()?, stored: Vec::new() };
+    let Builder { mut cover, heads, tenants, .. } = builder;
+    for (at, (name, tenant)) in (0..).zip(tenants) {
+        cover.tenants.push((name, tenant.streams.len() as u32));
+        tenant.finish(at, &mut pages)?;
+    }
+    pages.add_list(IndexPage::Heads, &heads, |head, out| put_bytes(out, head))?;
+    pages.add(IndexPage::Cover, &codec::encode(VERSION, &cover))?;
+    Some(pages.stored)
+}
+
+fn has_many_streams(view: &View<'_>, segments: &[RecoveredSegment]) -> Option<bool> {
+    let (mut tenants, hasher) = (BTreeMap::<String, BTreeSet<u64>>::new(), RandomState::default());
+    for id in segments.iter().flat_map(extents_of) {
+        for listed in view.extent(&id).ok()?.header.tenants {
+            let streams = tenants.entry(listed.tenant).or_default();
+            streams.extend(listed.streams.iter().map(|labels| hasher.hash_one(labels)));
+            if streams.len() >= view.db.settings.index_streams_min {
+                return Some(true);
+            }
+        }
+    }
+    Some(false)
+}
+
+fn extents_of(found: &RecoveredSegment) -> impl Iterator<Item = ExtentId> {
+    found.extents.iter().map(|seqs| ExtentId { segment: found.segment, from: seqs.start, to: seqs.end })
+}
+
+struct Builder<'a> {
+    view: &'a View<'a>,
+    window: Window,
+    cover: Cover,
+    /// The [`DetachedIndex`] of each extent, or nothing.
+    heads: Vec<Vec<u8>>,
+    tenants: BTreeMap<String, Tenant>,
+}
+
+#[derive(Default)]
+struct Tenant {
+    /// The index of each stream in `streams`, by its labels.
+    numbers: HashMap<Vec<u8>, usize, RandomState>,
+    streams: Vec<Growing>,
+    bins: Bins,
+    other_names: BTreeSet<String>,
+    rows: u64,
+    lines_bytes: u64,
+}
+
+/// A stream of the extents so far.
+#[derive(Default)]
+struct Growing {
+    active: Halves,
+    shared: Halves,
+    /// Contains all its spans.
+    hull: Option<Span>,
+    last_bin: usize,
+    counts: Vec<u8>,
+}
+
+impl Builder<'_> {
+    /// Adds segments until one exceeds the limits. Returns the number of those before it.
+    fn add_all(&mut self, segments: &[RecoveredSegment]) -> Option<usize> {
+        let (mut bytes, mut rows) = (0, 0);
+        for (at, found) in segments.iter().enumerate() {
+            self.cover.segments.push(found.segment);
+            for id in extents_of(found) {
+                let filed = self.view.extent(&id).ok()?;
+                let (blocks, own) =
+                    (&filed.header.blocks, self.window.start().as_nanos()..self.window.end().as_nanos());
+                // The first and the last window also have the records beyond them.
+                if !blocks.iter().all(|block| own.contains(&block.first) && own.contains(&block.last)) {
+                    return Some(at);
+                }
+                rows += blocks.iter().map(|block| block.row_count() as u64).sum::<u64>();
+                bytes += self.add_extent(&filed);
+                // Searches and seals must not wait for the whole window.
+                cores::without_core(|| ());
+                if bytes > self.view.db.settings.index_bytes_max || rows > ROWS_MAX {
+                    return Some(at);
+                }
+            }
+        }
+        Some(segments.len())
+    }
+
+    /// Returns the approximate memory that the extent has added.
+    fn add_extent(&mut self, filed: &Filed) -> usize {
+        let (header, extent) = (&filed.header, self.cover.extents.len() as u32);
+        let (segment, ExtentId { from, to, .. }) = (self.cover.segments.len() as u32 - 1, header.id);
+        self.cover.extents.push(Covered { segment, from, to, first: header.first, last: header.last });
+        let head = DetachedIndex::encode(self.view, filed).unwrap_or_default();
+        let mut bytes = head.len() + size_of::<Covered>();
+        self.heads.push(head);
+        for (at, listed) in (0..).zip(&header.tenants) {
+            let (tenant, mut cells) = (self.tenants.entry(listed.tenant.clone()).or_default(), Vec::new());
+            let numbers = Vec::from_iter(listed.streams.iter().map(|labels| tenant.number(labels, &mut bytes)));
+            let blocks = header.blocks.iter().enumerate().filter(|(_, block)| block.tenant == at);
+            tenant.bins.blocks.push((extent, blocks.clone().count() as u32));
+            for (place, block) in blocks {
+                let numbers = &numbers[block.streams()];
+                let counted = tally_of(self.view, filed, place).and_then(|it| Some((tenant.add_metadata(&it)?, it)));
+                for (stream, number) in numbers.iter().enumerate() {
+                    let (growing, span) = (&mut tenant.streams[*number], block.span(stream));
+                    growing.add_span(self.window, span);
+                    if counted.is_none() {
+                        growing.active |= halves(self.window, Times { first: span.first, last: span.last });
+                        cells.push((Bin { extent, slot: 0, level: None }, *number, 0));
+                    }
+                }
+                tenant.rows += block.row_count() as u64;
+                tenant.lines_bytes += u64::from(block.lines_bytes);
+                let Some((levels, tally)) = counted else { continue };
+                let first_slot = (slot_of(block.first) - slot_of(self.window.start().as_nanos())) as u8;
+                cells.extend(tally.cells.iter().map(|cell| {
+                    let (slot, level) = (first_slot.saturating_add(cell.slot), Some(levels[usize::from(cell.level)]));
+                    (Bin { extent, slot, level }, numbers[usize::from(cell.stream)], cell.count)
+                }));
+            }
+            bytes += tenant.add_cells(cells);
+        }
+        bytes
+    }
+}
+
+/// Returns the tally of a block if it is exact. Reads the times and the metadata of a block whose header has none.
+fn tally_of<'a>(view: &View<'_>, filed: &'a Filed, at: usize) -> Option<Cow<'a, Tally>> {
+    let entry = &filed.header.blocks[at];
+    entry.spans.as_ref().filter(|_| entry.repeated.is_empty() || entry.has_identical_repeats)?;
+    if let Some(tally) = &entry.tally {
+        return Some(Cow::Borrowed(tally));
+    }
+    let part = StoredPart::new(view, filed, at + 1);
+    let block = searchable::open(&part, entry).ok()?;
+    let (timestamps, metadata) = (block.timestamps().ok()?, block.metadata_of(&RowSet::All).ok()?);
+    let rows = logmesh_blocks::Rows {
+        text: &[],
+        ends: &[],
+        timestamps: &timestamps,
+        stream_starts: &[],
+        metadata: &Vec::from_iter(metadata.distinct.iter().map(|metadata| &metadata[..])),
+        metadata_at: &metadata.at,
+    };
+    Tally::of(&rows, entry.stream_ranges(), &entry.repeated, entry.first).map(Cow::Owned)
+}
+
+impl Tenant {
+    /// Returns the index of a stream. Adds the memory of a new one to `bytes`.
+    fn number(&mut self, labels: &[u8], bytes: &mut usize) -> usize {
+        self.numbers.get(labels).copied().unwrap_or_else(|| {
+            *bytes += 2 * (labels.len() + size_of::<Growing>());
+            self.numbers.insert(labels.to_vec(), self.streams.len());
+            self.streams.push(Growing::default());
+            self.streams.len() - 1
+        })
+    }
+
+    /// Returns the number of each level of a tally, unless the tenant has too many levels or other names.
+    fn add_metadata(&mut self, tally: &Tally) -> Option<Vec<u8>> {
+        for (name, _) in metadata_pairs(&tally.other_names) {
+            (self.other_names.len() < NAMES_MAX).then(|| self.other_names.insert(name.to_string()))?;
+        }
+        let known = &mut self.bins.levels;
+        let numbers = tally.levels.iter().map(|level| {
+            let at = u8::try_from(known.iter().position(|known| known == level).unwrap_or(known.len())).ok()?;
+            known.extend((usize::from(at) == known.len()).then(|| level.to_vec()));
+            Some(at)
+        });
+        numbers.collect()
+    }
+
+    /// Adds the counts of one extent, each with its bin and its stream. Returns the memory that they have added.
+    fn add_cells(&mut self, mut cells: Vec<(Bin, usize, u32)>) -> usize {
+        cells.sort_unstable_by_key(|(bin, ..)| *bin);
+        let (bins, mut bytes) = (&mut self.bins.bins, 0);
+        for (bin, stream, count) in cells {
+            if bins.last() != Some(&bin) {
+                bins.push(bin);
+                bytes += size_of::<Bin>();
+            }
+            let (stream, at) = (&mut self.streams[stream], bins.len() - 1);
+            let before = stream.counts.capacity();
+            put_u64(&mut stream.counts, (at - std::mem::replace(&mut stream.last_bin, at)) as u64);
+            put_u64(&mut stream.counts, u64::from(count));
+            stream.active |= Halves::from(bin.level.is_some()) << (bin.slot / 2);
+            bytes += stream.counts.capacity() - before;
+        }
+        bytes
+    }
+
+    /// Numbers the streams in the order of their labels, so that those of a service share pages.
+    fn finish(mut self, tenant: u32, pages: &mut Pages) -> Option<()> {
+        let mut streams = Vec::from_iter(self.numbers.iter().map(|(labels, at)| (&labels[..], &self.streams[*at])));
+        streams.sort_unstable_by_key(|(labels, _)| *labels);
+        let (mut postings, mut names) = (Vec::new(), Names::new());
+        for (number, (labels, stream)) in (0_u32..).zip(&streams) {
+            for (name, value) in Labels::from_bytes(labels).ok()?.iter() {
+                postings.push((label_hash(name, value), number));
+                let (active, values) = names.entry(name.to_owned()).or_insert((0, Some(BTreeMap::new())));
+                *active |= stream.active;
+                values.iter_mut().for_each(|values| *values.entry(value.to_owned()).or_default() |= stream.active);
+                values.take_if(|values| values.len() > VALUES_MAX);
+            }
+        }
+        for (at, page) in (0..).zip(encode_postings(postings, postings_pages(streams.len() as u32))) {
+            pages.add(IndexPage::Postings(tenant, at), &page)?;
+        }
+        pages.add_list(
+            |at| IndexPage::Streams(tenant, at),
+            &streams,
+            |(labels, stream), out| {
+                Stream { labels, active: stream.active, shared: stream.shared }.put(out);
+            },
+        )?;
+        pages.add_list(
+            |at| IndexPage::Counts(tenant, at),
+            &streams,
+            |(_, stream), out| put_bytes(out, &stream.counts),
+        )?;
+        self.other_names.iter().for_each(|name| put_metadata(&mut self.bins.other_names, name, ""));
+        self.bins.mean_line_bytes = self.lines_bytes / self.rows.max(1);
+        pages.add(IndexPage::Bins(tenant), &codec::encode(VERSION, &self.bins))?;
+        pages.add(IndexPage::Names(tenant), &codec::encode(VERSION, &names))
+    }
+}
+
+/// Spreads the hashes of labels, each with the numbers of its streams, over `count` pages.
+fn encode_postings(mut postings: Vec<(u32, u32)>, count: u32) -> Vec<Vec<u8>> {
+    postings.sort_unstable();
+    postings.dedup();
+    let mut pages = vec![Vec::new(); count as usize];
+    for same in postings.chunk_by(|one, other| one.0 == other.0) {
+        let (page, mut gaps, mut last) = (&mut pages[(same[0].0 % count) as usize], Vec::new(), 0);
+        same.iter()
+            .for_each(|(_, stream)| put_u64(&mut gaps, u64::from(stream - std::mem::replace(&mut last, *stream))));
+        page.extend(same[0].0.to_le_bytes());
+        put_bytes(page, &gaps);
+    }
+    pages
+}
+
+impl Growing {
+    /// Notes the times at which a further block may repeat entries of the earlier ones.
+    fn add_span(&mut self, window: Window, span: Span) {
+        let Some(hull) = &mut self.hull else { return self.hull = Some(span) };
+        let common = Times { first: hull.first.max(span.first), last: hull.last.min(span.last) };
+        let only_touches = span.first == hull.last && span.first_lines & hull.last_lines == 0;
+        if common.first <= common.last && !only_touches {
+            self.shared |= halves(window, common);
+        }
+        let last = hull.last.max(span.last);
+        let lines_at_last = |it: &Span| if it.last == last { it.last_lines } else { 0 };
+        let last_lines = lines_at_last(hull) | lines_at_last(&span);
+        *hull = Span { last_lines, ..Span::unknown(hull.first.min(span.first), last) };
+    }
+}
+
+/// Compressed pages.
+struct Pages {
+    encoder: Encoder,
+    stored: Vec<(IndexPage, Vec<u8>)>,
+}
+
+impl Pages {
+    fn add(&mut self, page: IndexPage, raw: &[u8]) -> Option<()> {
+        let mut stored = Vec::new();
+        self.encoder.put_column(&mut stored, raw).ok().map(|()| self.stored.push((page, stored)))
+    }
+
+    fn add_list<T>(
+        &mut self,
+        page: impl Fn(u32) -> IndexPage,
+        items: &[T],
+        put: impl Fn(&T, &mut Vec<u8>),
+    ) -> Option<()> {
+        (0..).zip(items.chunks(PAGE_ITEMS as usize)).try_for_each(|(at, items)| {
+            let mut raw = Vec::new();
+            items.iter().for_each(|item| put(item, &mut raw));
+            self.add(page(at), &raw)
+        })
+    }
+}
+
+/// Maximum entries in an index, so that any sum of its counts has 32 bits.
+const ROWS_MAX: u64 = u32::MAX as u64;
+/// Maximum names in the metadata of a tenant. Further blocks with metadata are not counted.
+const NAMES_MAX: usize = 1_024;
+/// Maximum listed values of a label. With more, a listing reads the streams.
+const VALUES_MAX: usize = 256;

@@ -1,0 +1,220 @@
+//! Uses the index of a window to find the extents that a scan needs, and to count the entries of the others.
+
+mod counter;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use foldhash::fast::RandomState;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Counting, LineText, Rows};
+use logmesh_base::segment::SegmentId;
+use logmesh_base::time::Timestamp;
+use parking_lot::Mutex;
+
+use self::counter::Counter;
+use crate::catalog::Times;
+use crate::contents::Narrowed;
+use crate::index::DetachedIndex;
+use crate::keys::IndexPage;
+use crate::scan::outcome::Findings;
+use crate::scan::plan::{Planner, bounds_of};
+use crate::window_index::{Bins, Halves, PAGE_ITEMS, WindowIndex, halves};
+
+/// The answer of the index of a window.
+#[derive(Default)]
+pub(super) struct Narrowing {
+    /// The segments in which it has ruled out extents, with those that the scan must still plan.
+    pub(super) segments: Vec<(SegmentId, Narrowed)>,
+    /// See [`Planner::times`].
+    pub(super) times: Vec<(SegmentId, (i64, i64))>,
+    /// The counts of the other extents.
+    pub(super) rows: Rows,
+    pub(super) findings: Findings,
+}
+
+/// Narrows the windows of one scan. Threads can share it.
+pub(super) struct Narrower<'a> {
+    planner: &'a Planner<'a>,
+    /// How the query counts entries, if it needs nothing else of them.
+    counting: Option<&'a dyn Counting>,
+    /// Most streams also have entries in the next window. Each thread takes one of these maps.
+    known: Mutex<Vec<Known>>,
+}
+
+/// Streams by their canonical labels. `None` if they do not match.
+type Known = HashMap<Box<[u8]>, Option<Arc<Labels>>, RandomState>;
+
+/// The matching streams of a window.
+#[derive(Default)]
+struct Matched {
+    numbers: Vec<u32>,
+    labels: Vec<Arc<Labels>>,
+    /// The times at which several blocks may have the same entry of one.
+    shared: Halves,
+}
+
+impl<'a> Narrower<'a> {
+    /// `is_unordered` tells whether the receiver of the scan takes rows in any order.
+    pub(super) fn new(planner: &'a Planner<'a>, is_unordered: bool) -> Self {
+        let request = planner.request;
+        let needs_no_text = request.tests.is_empty() && matches!(request.lines, LineText::Lengths);
+        let may_count = is_unordered && needs_no_text && request.suspects.is_none();
+        Self {
+            planner,
+            counting: request.counting.filter(|it| may_count && !it.needs_lengths()),
+            known: Mutex::default(),
+        }
+    }
+
+    /// Returns `None` if the window of these sorted segments has no usable index.
+    pub(super) fn narrow(&self, segments: &[SegmentId]) -> Option<Narrowing> {
+        let Planner { view, request, skipper, .. } = self.planner;
+        let (index, mut found) = (view.window_index(segments.first()?.window, request.tenant)?, Narrowing::default());
+        let cover = &index.cover;
+        let is_requested = Vec::from_iter(cover.segments.iter().map(|segment| segments.binary_search(segment).is_ok()));
+        let mut needed = Vec::from_iter(cover.extents.iter().map(|extent| {
+            let (first, last) = (extent.first, extent.last);
+            is_requested[extent.segment as usize]
+                && extent.times().overlaps(&request.range)
+                && self.planner.needs_any((first, last))
+        }));
+        let candidates = if needed.contains(&true) { index.candidates(request.required)? } else { Vec::new() };
+        if candidates.is_empty() {
+            needed.fill(false);
+        } else if self.counting.is_some() || self.is_selective(&index, &candidates)? {
+            self.by_streams(&index, (segments, &self.matched(&index, &candidates)?), &mut needed, &mut found)?;
+        }
+        if skipper.has_id() && needed.contains(&true) {
+            self.by_ids(&index, &mut needed, &mut found.findings)?;
+        }
+        let (start, end) = bounds_of(index.window);
+        for same in
+            cover.extents.chunk_by(|one, other| one.segment == other.segment).filter(|_| request.counting.is_none())
+        {
+            let times = same.iter().fold((end, start), |(first, last), it| (first.min(it.first), last.max(it.last)));
+            found.times.push((cover.id(&same[0]).segment, (times.0.max(start), times.1.min(end))));
+        }
+        Some(Narrowing { segments: Narrowed::of(cover, &needed), ..found })
+    }
+
+    /// Guesses from the first streams whether the selector excludes enough to be worth a look at all of them.
+    fn is_selective(&self, index: &WindowIndex<'_>, candidates: &[u32]) -> Option<bool> {
+        let first = &candidates[..candidates.len().min(PAGE_ITEMS as usize)];
+        let are_few = candidates.len() * FEW_PARTS <= index.stream_count as usize;
+        Some(are_few || self.matched(index, first)?.numbers.len() * FEW_PARTS <= first.len())
+    }
+
+    fn matched(&self, index: &WindowIndex<'_>, candidates: &[u32]) -> Option<Matched> {
+        let (request, mut matched) = (self.planner.request, Matched::default());
+        let (within, mut known) = (index.within(&request.range), self.known.lock().pop().unwrap_or_default());
+        index.streams(candidates, |number, stream| {
+            let labels = match known.get(stream.labels) {
+                _ if stream.active & within == 0 => None,
+                Some(labels) => labels.clone(),
+                None => {
+                    let labels = Some(Labels::from_bytes(stream.labels).ok()?).filter(request.matches).map(Arc::new);
+                    known.entry(stream.labels.into()).or_insert(labels).clone()
+                }
+            };
+            if let Some(labels) = labels {
+                matched.numbers.push(number);
+                matched.labels.push(labels);
+                matched.shared |= stream.shared;
+            }
+            Some(())
+        })?;
+        let is_small = known.keys().map(|labels| labels.len()).sum::<usize>() <= KNOWN_BYTES_MAX;
+        self.known.lock().extend(is_small.then_some(known));
+        Some(matched)
+    }
+
+    /// Rules out the extents that have no matching stream, and those whose entries it counts.
+    fn by_streams(
+        &self,
+        index: &WindowIndex<'_>,
+        (segments, matched): (&[SegmentId], &Matched),
+        needed: &mut [bool],
+        found: &mut Narrowing,
+    ) -> Option<()> {
+        let bins = index.bins()?;
+        let mut counter = self.counter(index, (segments, matched), &bins, needed);
+        let mut is_filled = vec![false; bins.bins.len()];
+        index.counts(&matched.numbers, |at, counts| {
+            counts.iter().try_for_each(|(bin, _)| is_filled.get_mut(*bin as usize).map(|it| *it = true))?;
+            counter.take_if(|counter| !counter.add(&matched.labels[at], counts));
+            Some(())
+        })?;
+        let mut remains = vec![false; needed.len()];
+        bins.bins.iter().zip(is_filled).for_each(|(bin, is_filled)| remains[bin.extent as usize] |= is_filled);
+        let Findings { outcome, details, .. } = &mut found.findings;
+        for (extent, blocks) in bins.blocks.iter().map(|(extent, blocks)| (*extent as usize, u64::from(*blocks))) {
+            if needed[extent] && !remains[extent] {
+                outcome.blocks_skipped += blocks;
+                details.skipped_by_streams += blocks;
+            } else if counter.as_ref().is_some_and(|counter| counter.extents[extent]) {
+                details.blocks_counted += blocks;
+                remains[extent] = false;
+            }
+        }
+        needed.iter_mut().zip(remains).for_each(|(is_needed, remains)| *is_needed &= remains);
+        found.rows = counter.map(|counter| counter.rows).unwrap_or_default();
+        outcome.rows_scanned = found.rows.counts.iter().copied().map(u64::from).sum();
+        outcome.bytes_scanned = outcome.rows_scanned * bins.mean_line_bytes;
+        Some(())
+    }
+
+    /// Returns a counter for the extents that the scan needs whole, and that have neither deleted nor repeated entries.
+    fn counter(
+        &self,
+        index: &WindowIndex<'_>,
+        (segments, matched): (&[SegmentId], &Matched),
+        bins: &Bins,
+        needed: &[bool],
+    ) -> Option<Counter> {
+        let (planner, counting) = (self.planner, self.counting?);
+        let reads_others = counting.reads_metadata(&bins.other_names);
+        let reads_any = reads_others || bins.levels.iter().any(|level| counting.reads_metadata(level));
+        let needs_levels = reads_any && !matched.labels.iter().all(|labels| counting.is_settled(labels));
+        if needs_levels && reads_others {
+            return None;
+        }
+        // Equal entries have equal times, so the scan compares all extents of these times with each other.
+        let others =
+            segments.iter().filter(|segment| !index.cover.has(segment)).flat_map(|segment| planner.units_of(segment));
+        let shared =
+            others.fold(matched.shared, |all, it| all | halves(index.window, Times { first: it.first, last: it.last }));
+        let extents = index.cover.extents.iter().zip(needed).map(|(extent, is_needed)| {
+            let (id, [first, last]) = (index.cover.id(extent), [extent.first, extent.last].map(Timestamp::from_nanos));
+            *is_needed
+                && halves(index.window, extent.times()) & shared == 0
+                && planner.only(&id.segment).is_none_or(|only| only.is_superset(&id.seqs()))
+                && !planner.may_hide(&id.segment, first, last)
+        });
+        Some(Counter::new(index, bins, extents.collect(), (counting, planner.request.range), needs_levels))
+    }
+
+    /// Rules out the extents that lack the id for which the scan searches.
+    fn by_ids(&self, index: &WindowIndex<'_>, needed: &mut [bool], findings: &mut Findings) -> Option<()> {
+        let Planner { view, request, skipper, .. } = self.planner;
+        let numbers = Vec::from_iter((0..).zip(&*needed).filter_map(|(number, is_needed)| is_needed.then_some(number)));
+        let names = std::cell::LazyCell::new(|| index.names());
+        let has_label = |name: &str| names.as_ref().is_none_or(|names| names.contains_key(name));
+        index.items(IndexPage::Heads, &numbers, |at, head| {
+            let extent = numbers[at] as usize;
+            let id = index.cover.id(&index.cover.extents[extent]);
+            if let Some(detached) = DetachedIndex::decode(view, (id, request.tenant), head, &has_label)
+                && let Some(verdicts) = skipper.skipping_all(&detached.head, &detached, &detached.blocks)
+            {
+                findings.add_verdicts(&verdicts);
+                needed[extent] = false;
+            }
+            (!(request.is_cancelled)()).then_some(())
+        })
+    }
+}
+
+/// A selector of more than one in this many streams rules out hardly any extent. A guess.
+const FEW_PARTS: usize = 8;
+/// Maximum size of the labels that a thread remembers from one window to the next.
+const KNOWN_BYTES_MAX: usize = 2 << 20;

@@ -1,0 +1,334 @@
+//! Tests of the window index: answers are the same with and without it, and it spares the headers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use logmesh_base::condition::Condition;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::record::{DETECTED_LEVEL, Labels};
+use logmesh_base::rows::{Counting, LineText};
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::{TimeRange, Timestamp};
+use parking_lot::Mutex;
+use proptest::collection::vec;
+use proptest::prelude::{ProptestConfig, Strategy, any, prop_oneof, proptest};
+
+use super::counts::Ending;
+use super::world::{ALWAYS, BatchRows, RowOf, World, at, segment, texts};
+use crate::directory::{DAMAGED, mark};
+use crate::keys::{Family, IndexPage, extent_key, index_bounds, index_key};
+use crate::{Hiding, NewsRequest, Precision, ScanRequest, Settings, StreamRequest};
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn answers_are_the_same_without_the_index(steps in vec((0..12, 0..4_u32, batch(), vec(question(), 6)), 4..14)) {
+        let (world, mut next, mut last) = (world(), [0; 4], BatchRows::plain(0, 0, 1));
+        for (step, part, batch, questions) in steps {
+            let (id, seq) = (segment(part), next[part as usize]);
+            // A client sends its last batch again.
+            last = if step % 3 == 0 { last } else { batch };
+            world.append(&id, seq, &[last.clone()]);
+            next[part as usize] += 1;
+            match step {
+                0 => {}
+                1 => world.drop_segment(&id),
+                2 => drop(world.store.seal(&id, 0..seq + 1)),
+                _ => drop(world.store.seal(&id, seq..seq + 1).unwrap()),
+            }
+            for questions in questions.chunks(3) {
+                questions.iter().for_each(|question| compare(&world, question));
+                index(&world);
+            }
+        }
+    }
+}
+
+#[test]
+fn counts_listings_and_searches_need_no_other_headers() {
+    let (world, extents) = filled(world());
+    let world = world.reopen().0;
+    let db = world.store.db();
+    extents[..7].iter().for_each(|id| db.rocks.delete_cf(db.family(Family::Extents), extent_key(id)).unwrap());
+    let counts = Question { step: 60, by_level: true, ..ALL }.counts(&world);
+    assert_eq!((counts.len(), counts.values().sum()), (200, 600));
+    assert_eq!(Question { stream: Some(199), ..ALL }.lines(&world).len(), 3);
+    assert_eq!(ALL.streams(&world).len(), 200);
+    let (segments, mut names) = (ALL.segments(), Vec::new());
+    let request = StreamRequest { tenant: "default", range: ALWAYS, required: &[] };
+    assert_eq!(world.store.label_texts(request, None, &segments, &mut |name| names.push(name.to_owned())), []);
+    assert_eq!(names, ["app", "zone"]);
+    assert_eq!(world.store.batches(&segments, &ALWAYS).unwrap()[0], SeqSet::from_range(0..2));
+    let latest = ScanRequest { newest_first: true, ..ScanRequest::new("default", ALWAYS, &segments) };
+    assert_eq!(world.store.scan(&latest, &mut |_| ControlFlow::Break(())).unwrap().damaged.len(), 1, "one segment");
+    let id = Condition::Text(format!(" {} ", id_of(199)).into());
+    let (found, outcome) =
+        world.scan(&ScanRequest { condition: Some(&id), ..ScanRequest::new("default", ALWAYS, &segments) });
+    assert_eq!(found.iter().flat_map(texts).filter(|line| line.contains(&id_of(199))).count(), 3);
+    assert_eq!(outcome.damaged, []);
+}
+
+#[test]
+fn an_index_ends_with_a_change_of_its_segments_and_with_a_salvage() {
+    let (world, _) = filled(world());
+    world.append(&segment(9), 0, &[BatchRows::plain(0, 0, 1)]);
+    assert!(has_index(&world));
+    world.append(&segment(0), 2, &[BatchRows::plain(0, 0, 1)]);
+    assert!(!has_index(&world));
+    index(&world);
+    mark(&world.directory.path().join("store"), DAMAGED).unwrap();
+    let world = world.reopen().0;
+    assert!(!has_index(&world));
+    index(&world);
+    assert!(has_index(&world));
+    world.drop_segment(&segment(1));
+    assert!(!has_index(&world));
+}
+
+#[test]
+fn an_index_is_not_written_if_a_segment_changes_while_it_is_built() {
+    let (world, _) = filled(world());
+    let (db, window) = (world.store.db(), segment(0).window);
+    db.unindexed.lock().building = Some(ALL.segments());
+    let pages = crate::index_builder::build(&db.view(), window, &db.view().sealed_in(window).unwrap()).unwrap();
+    world.drop_segment(&segment(1));
+    assert_eq!((db.write_index(window, pages), has_index(&world)), (Ok(false), false));
+}
+
+#[test]
+fn answers_are_right_without_any_one_page_and_beyond_the_memory_of_an_index() {
+    use IndexPage::{Bins, Counts, Cover, Postings, Streams};
+    for page in [Cover, Bins(0), Counts(0, 1), Streams(0, 1), Postings(0, 0), Postings(0, 1)] {
+        let (world, _) = filled(world());
+        let db = world.store.db();
+        db.rocks.delete_cf(db.family(Family::Extents), index_key(segment(0).window, page)).unwrap();
+        [ALL, Question { stream: Some(7), ..ALL }].iter().for_each(|question| compare(&world, question));
+    }
+    let (world, _) = filled(with(Settings { index_bytes_max: 30_000, ..world().settings }, DiskFormat::Seven));
+    let covered = world.store.db().view().window_index(segment(0).window, "default").unwrap().cover.segments.len();
+    assert!((1..4).contains(&covered), "{covered}");
+    compare(&world, &ALL);
+}
+
+#[test]
+fn an_index_waits_for_format_seven_and_then_covers_older_extents() {
+    for format in [DiskFormat::Two, DiskFormat::Five, DiskFormat::Six] {
+        let (world, _) = filled(with(world().settings, format));
+        assert!(!has_index(&world));
+        world.store.raise_format(DiskFormat::Seven).unwrap();
+        index(&world);
+        assert!(world.store.db().view().window_index(segment(0).window, "default").is_some());
+        [ALL, Question { stream: Some(7), ..ALL }].iter().for_each(|question| compare(&world, question));
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Question {
+    stream: Option<u8>,
+    seconds: (i64, i64),
+    step: i64,
+    by_level: bool,
+    is_hiding: bool,
+    /// The part of a segment that is left out, and of one that is read from its second batch on.
+    without: (u32, u32),
+}
+
+const ALL: Question =
+    Question { stream: None, seconds: (0, 3_600), step: 7_200, by_level: false, is_hiding: false, without: (9, 9) };
+
+impl Counting for Question {
+    fn alike_until(&self, time: Timestamp) -> Option<Timestamp> {
+        let step = self.step as u64 * 1_000_000_000;
+        Some(Timestamp::from_nanos((time.as_nanos() as u64).next_multiple_of(step) as i64))
+    }
+
+    fn is_settled(&self, _labels: &Labels) -> bool {
+        !self.by_level
+    }
+
+    fn reads_metadata(&self, metadata: &[u8]) -> bool {
+        self.by_level && !metadata.is_empty()
+    }
+
+    fn needs_lengths(&self) -> bool {
+        false
+    }
+}
+
+impl Question {
+    fn segments(&self) -> Vec<SegmentId> {
+        (0..4).filter(|part| *part != self.without.0).map(segment).collect()
+    }
+
+    fn ask<T>(&self, ask: impl FnOnce(ScanRequest<'_>) -> T) -> T {
+        let [start, end] = [self.seconds.0, self.seconds.1].map(|second| Timestamp::from_nanos(at(second)));
+        let app = self.stream.map(|stream| format!("app-{stream}"));
+        ask(ScanRequest {
+            matches: &|labels| app.is_none() || labels.value("app") == app.as_deref(),
+            required: &Vec::from_iter(app.iter().flat_map(|app| [("zone", "a"), ("app", app)])),
+            only: Some(&[(segment(self.without.1), SeqSet::from_range(1..99))].into()),
+            hiding: self.is_hiding.then_some(&Ending(b'a') as &dyn Hiding),
+            ..ScanRequest::new("default", TimeRange { start, end }, &self.segments())
+        })
+    }
+
+    fn counts(&self, world: &World) -> BTreeMap<String, u64> {
+        let counts = Mutex::new(BTreeMap::new());
+        let add = |rows: logmesh_base::rows::Rows| {
+            for (stream, row) in rows.streams.iter().flat_map(|it| it.rows.clone().map(move |row| (it, row))) {
+                let level = self.by_level.then(|| rows.metadata_of(row));
+                let key = format!("{} {:?} {level:?}", stream.labels, self.alike_until(rows.timestamps[row]));
+                *counts.lock().entry(key).or_default() += rows.count_of(row);
+            }
+            ControlFlow::Continue(())
+        };
+        self.ask(|all| {
+            world
+                .store
+                .scan_unordered(&ScanRequest { lines: LineText::Lengths, counting: Some(self), ..all }, &add)
+                .unwrap()
+        });
+        counts.into_inner()
+    }
+
+    /// Returns the lines, and the batches that the scan has missed.
+    fn lines(&self, world: &World) -> Vec<String> {
+        let (pieces, outcome) = self.ask(|request| world.scan(&ScanRequest { newest_first: self.by_level, ..request }));
+        for (at, piece) in pieces.iter().enumerate() {
+            let mut later = pieces[at + 1..].iter().flat_map(|later| &later.rows.timestamps);
+            assert!(
+                later.all(|time| if self.by_level { *time <= piece.rest } else { *time >= piece.rest }),
+                "{self:?}"
+            );
+        }
+        let mut lines =
+            Vec::from_iter(pieces.iter().flat_map(texts).chain(outcome.damaged.iter().map(|it| format!("{it:?}"))));
+        lines.sort();
+        lines
+    }
+
+    /// Checks that each entry of a batch that is not known has a footprint.
+    fn check_footprints(&self, world: &World) {
+        self.ask(|request @ ScanRequest { tenant, range, required, segments, only, .. }| {
+            let number = |labels: &Labels| labels.value("app")?.strip_prefix("app-")?.parse().ok();
+            let news = world.store.news(NewsRequest {
+                streams: StreamRequest { tenant, range, required },
+                select: &number,
+                segments,
+                only: only.unwrap(),
+                known: &[(segments[0], SeqSet::from_range(0..99))].into(),
+                known_range: ALWAYS,
+                precision: if self.by_level { Precision::Pushes } else { Precision::Streams },
+                footprints_max: 1_000,
+                is_cancelled: &|| false,
+            });
+            for rows in world.scan(&ScanRequest { segments: &segments[1..], ..request }).0.iter().map(|it| &it.rows) {
+                for (stream, row) in rows.streams.iter().flat_map(|it| it.rows.clone().map(move |row| (it, row))) {
+                    let mut own =
+                        news.footprints.iter().flatten().filter(|it| Some(it.stream) == number(&stream.labels));
+                    assert!(own.any(|it| (it.first..=it.last).contains(&rows.timestamps[row].as_nanos())), "{self:?}");
+                }
+            }
+        });
+    }
+
+    fn streams(&self, world: &World) -> BTreeSet<String> {
+        self.ask(|ScanRequest { tenant, range, required, segments, matches, .. }| {
+            let (request, mut apps) = (StreamRequest { tenant, range, required }, BTreeSet::new());
+            let mut rest = segments.to_vec();
+            if required.is_empty() && self.by_level {
+                rest =
+                    world.store.label_texts(request, Some("app"), segments, &mut |app| _ = apps.insert(app.to_owned()));
+            }
+            let add =
+                &mut |labels: &Labels| apps.extend(labels.value("app").filter(|_| matches(labels)).map(str::to_owned));
+            world.store.streams(request, &rest, add);
+            apps
+        })
+    }
+}
+
+fn compare(world: &World, question: &Question) {
+    question.check_footprints(world);
+    // A listing can have streams that are only near its range.
+    let whole = Question { seconds: ALL.seconds, ..question.clone() };
+    let answer = || (question.counts(world), question.lines(world), whole.streams(world));
+    let (with, listed) = (answer(), question.streams(world));
+    let present = std::mem::take(&mut world.store.db().unindexed.lock().present);
+    assert_eq!(with, answer(), "{question:?}");
+    assert!(with.0.keys().all(|key| listed.iter().any(|app| key.contains(app))), "{question:?}: {listed:?}");
+    world.store.db().unindexed.lock().present = present;
+}
+
+fn question() -> impl Strategy<Value = Question> {
+    let seconds = prop_oneof![(0..1_i64, 3_600..3_601_i64), (0..300_i64, 300..700_i64)];
+    let step = proptest::sample::select(vec![30, 45, 120, 7_200]);
+    (0..24_u8, seconds, step, any::<bool>(), 0..6, (0..12_u32, 0..12_u32)).prop_map(
+        |(stream, seconds, step, by_level, hiding, without)| Question {
+            stream: (stream < 12).then_some(stream),
+            seconds,
+            step,
+            by_level,
+            is_hiding: hiding == 0,
+            without,
+        },
+    )
+}
+
+fn batch() -> impl Strategy<Value = BatchRows> {
+    (0..5, 0..40_i64, vec((0..12_u8, 0..9_i64, 0..200_u8, "[ab]"), 1..30)).prop_map(|(tenant, start, rows)| {
+        let row = |(stream, second, kind, line): (u8, i64, u8, String)| {
+            let name = if kind == 1 { "user" } else { DETECTED_LEVEL };
+            let metadata = (kind % 3 > 0).then(|| (name.to_owned(), (kind % 3).to_string()));
+            (stream, at(15 * start + 5 * second), Vec::from_iter(metadata), line)
+        };
+        BatchRows {
+            tenant: if tenant == 0 { "another" } else { "default" },
+            chunks: vec![rows.into_iter().map(row).collect()],
+        }
+    })
+}
+
+fn world() -> World {
+    with(
+        Settings { disk_reserve_bytes: 0, block_bytes: 300, index_streams_min: 1, ..Settings::default() },
+        DiskFormat::Seven,
+    )
+}
+
+fn with(settings: Settings, format: DiskFormat) -> World {
+    let world = World::with(settings);
+    world.store.raise_format(format).unwrap();
+    world
+}
+
+/// Stores and indexes four segments of two extents, each with three lines of 25 streams of its own.
+fn filled(world: World) -> (World, Vec<ExtentId>) {
+    let row = |number: u32| -> RowOf {
+        let (stream, level) = (number / 3, vec![(DETECTED_LEVEL.to_owned(), "info".to_owned())]);
+        (stream as u8, at(i64::from(number) + 1), level, format!("trace {} ended", id_of(stream)))
+    };
+    let seal = |extent: u32| {
+        let (id, seq, rows) = (segment(extent / 2), extent % 2, (75 * extent..75 * (extent + 1)).map(row).collect());
+        world.append(&id, seq, &[BatchRows { tenant: "default", chunks: vec![rows] }]);
+        world.store.seal(&id, seq..seq + 1).unwrap().id
+    };
+    let extents = (0..8).map(seal).collect();
+    index(&world);
+    (world, extents)
+}
+
+fn id_of(stream: u32) -> String {
+    blake3::hash(&stream.to_le_bytes()).to_hex()[..32].to_owned()
+}
+
+fn index(world: &World) {
+    while world.store.summarize(Duration::ZERO).unwrap() || world.store.index(Duration::ZERO).unwrap() {}
+}
+
+fn has_index(world: &World) -> bool {
+    world.store.db().view().has_keys(Family::Extents, &index_bounds(segment(0).window))
+}

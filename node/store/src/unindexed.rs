@@ -1,0 +1,29 @@
+//! Remembers which windows may have a [window index](crate::window_index), and which may need a new one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use logmesh_base::segment::{SegmentId, Window};
+
+/// The state of the window indexes. At most one entry for each window that is stored or was just dropped.
+#[derive(Default)]
+pub(crate) struct Unindexed {
+    /// The windows whose index may lack segments, with the time of their last change. `None` if that was before the start.
+    pub(crate) waiting: BTreeMap<Window, Option<Instant>>,
+    /// Scans look for an index only in these windows.
+    pub(crate) present: BTreeSet<Window>,
+    /// The segments of the index that is being built, unless one of them has changed since.
+    pub(crate) building: Option<Vec<SegmentId>>,
+}
+
+impl Unindexed {
+    /// Returns the state after a start, with the windows that have summaries.
+    pub(crate) fn recovered(present: BTreeSet<Window>) -> Self {
+        Self { waiting: present.iter().map(|window| (*window, None)).collect(), present, building: None }
+    }
+
+    /// Notes that a window has got a summary, or has lost its index.
+    pub(crate) fn note(&mut self, window: Window) {
+        self.waiting.insert(window, Some(Instant::now()));
+    }
+}

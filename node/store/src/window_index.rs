@@ -1,0 +1,277 @@
+//! The window index: says which extents of a window have a stream, and how many entries, so that a query need not read
+//! their headers. This module has its format, and reads it.
+//!
+//! It is derived, and covers only sealed segments with a summary. [`Db::outdate_indexes`](crate::db::Db::outdate_indexes)
+//! deletes it in the write that changes one of them. A reader that cannot use it must read the headers instead.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use logmesh_base::codec;
+use logmesh_base::segment::{ExtentId, SegmentId, Window};
+use logmesh_base::time::TimeRange;
+use logmesh_base::varint::{put_bytes, take_bytes};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use twox_hash::XxHash3_64;
+
+use crate::catalog::Times;
+use crate::columns::{Column, Decoder, take_u32};
+use crate::db::View;
+use crate::header::take_array;
+use crate::keys::{Family, IndexPage, index_key};
+use crate::tally::{HALF_MINUTE, slot_of, times_of};
+
+/// The index of one window, for one tenant.
+pub(crate) struct WindowIndex<'a> {
+    view: &'a View<'a>,
+    pub(crate) window: Window,
+    pub(crate) cover: Cover,
+    tenant: u32,
+    /// The number of the tenant's streams. Without streams, it has no pages.
+    pub(crate) stream_count: u32,
+    decoder: RefCell<Decoder>,
+}
+
+/// The data that an index describes.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Cover {
+    /// Sorted.
+    pub(crate) segments: Vec<SegmentId>,
+    /// All extents of these segments, in order.
+    pub(crate) extents: Vec<Covered>,
+    /// The tenants, with their numbers of streams.
+    pub(crate) tenants: Vec<(String, u32)>,
+}
+
+/// An extent of a [`Cover`].
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Covered {
+    /// The index in [`Cover::segments`].
+    pub(crate) segment: u32,
+    pub(crate) from: u32,
+    pub(crate) to: u32,
+    pub(crate) first: i64,
+    pub(crate) last: i64,
+}
+
+/// The bins in which the entries of a tenant are counted.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Bins {
+    /// Sorted.
+    pub(crate) bins: Vec<Bin>,
+    /// As in a [`Tally`](crate::tally::Tally).
+    pub(crate) levels: Vec<Vec<u8>>,
+    pub(crate) other_names: Vec<u8>,
+    /// The indexes of the extents with entries of the tenant, each with the number of their blocks.
+    pub(crate) blocks: Vec<(u32, u32)>,
+    pub(crate) mean_line_bytes: u64,
+}
+
+/// The entries of an extent with one level in one slot of time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Bin {
+    /// The index in [`Cover::extents`].
+    pub(crate) extent: u32,
+    /// Counted from the first slot of the window.
+    pub(crate) slot: u8,
+    /// The index in [`Bins::levels`]. `None` for entries that could not be counted, whose slot is unknown, too.
+    pub(crate) level: Option<u8>,
+}
+
+/// The names of a tenant's labels, with the times of their streams. A name also has its values, unless they are many.
+pub(crate) type Names = BTreeMap<String, (Halves, Option<BTreeMap<String, Halves>>)>;
+
+/// A set of the half minutes of a window, with a bit for each.
+pub(crate) type Halves = u128;
+
+/// A stream of an index.
+#[derive(Clone, Copy)]
+pub(crate) struct Stream<'a> {
+    /// The canonical bytes.
+    pub(crate) labels: &'a [u8],
+    /// The times at which it may have entries.
+    pub(crate) active: Halves,
+    /// The times at which several blocks may have the same entry of it.
+    pub(crate) shared: Halves,
+}
+
+impl View<'_> {
+    /// Returns whether a window may have an index. Takes no read.
+    pub(crate) fn may_have_index(&self, window: Window) -> bool {
+        self.foreign().is_none() && self.db.unindexed.lock().present.contains(&window)
+    }
+
+    /// Returns the index of a window, if it has a readable one.
+    pub(crate) fn window_index(&self, window: Window, tenant: &str) -> Option<WindowIndex<'_>> {
+        let decoder = RefCell::new(self.may_have_index(window).then(Decoder::new)?.ok()?);
+        let mut index =
+            WindowIndex { view: self, window, cover: Cover::default(), tenant: 0, stream_count: 0, decoder };
+        index.cover = index.decoded(IndexPage::Cover)?;
+        if let Some((at, (_, count))) = (0..).zip(&index.cover.tenants).find(|(_, (name, _))| name == tenant) {
+            (index.tenant, index.stream_count) = (at, *count);
+        }
+        Some(index)
+    }
+}
+
+impl WindowIndex<'_> {
+    /// Returns the numbers of all streams that have the `required` labels, and possibly of others, in ascending order.
+    pub(crate) fn candidates(&self, required: &[(&str, &str)]) -> Option<Vec<u32>> {
+        let mut found = (self.stream_count == 0).then(Vec::new);
+        for (name, value) in required {
+            if found.as_ref().is_some_and(|found| found.len() <= 1) {
+                break;
+            }
+            let mut streams = self.with_label(label_hash(name, value))?;
+            streams.retain(|stream| found.as_ref().is_none_or(|found| found.binary_search(stream).is_ok()));
+            found = Some(streams);
+        }
+        Some(found.unwrap_or_else(|| (0..self.stream_count).collect()))
+    }
+
+    fn with_label(&self, hash: u32) -> Option<Vec<u32>> {
+        let page = self.page(IndexPage::Postings(self.tenant, hash % postings_pages(self.stream_count)))?;
+        let (input, mut streams) = (&mut &page[..], Vec::new());
+        while !input.is_empty() && streams.is_empty() {
+            let (other, mut gaps) = (u32::from_le_bytes(*take_array(input).ok()?), take_bytes(input).ok()?);
+            while other == hash && !gaps.is_empty() {
+                streams.push(take_u32(&mut gaps).ok()?.checked_add(streams.last().copied().unwrap_or(0))?);
+            }
+        }
+        Some(streams)
+    }
+
+    /// Visits the streams with these ascending numbers.
+    pub(crate) fn streams(&self, numbers: &[u32], mut visit: impl FnMut(u32, Stream<'_>) -> Option<()>) -> Option<()> {
+        self.items(
+            |page| IndexPage::Streams(self.tenant, page),
+            numbers,
+            |at, item| visit(numbers[at], Stream::of(item)?),
+        )
+    }
+
+    /// Visits the counts of the streams with these ascending numbers. `visit` gets the place of a stream in `numbers`, and its
+    /// indexes of bins with their counts.
+    pub(crate) fn counts(
+        &self,
+        numbers: &[u32],
+        mut visit: impl FnMut(usize, &[(u32, u32)]) -> Option<()>,
+    ) -> Option<()> {
+        let mut counts = Vec::new();
+        self.items(
+            |page| IndexPage::Counts(self.tenant, page),
+            numbers,
+            |at, mut item| {
+                counts.clear();
+                let mut bin = 0_u32;
+                while !item.is_empty() {
+                    bin = bin.checked_add(take_u32(&mut item).ok()?)?;
+                    counts.push((bin, take_u32(&mut item).ok()?));
+                }
+                visit(at, &counts)
+            },
+        )
+    }
+
+    /// Visits some items of a list that is cut into pages of [`PAGE_ITEMS`].
+    pub(crate) fn items(
+        &self,
+        page_of: impl Fn(u32) -> IndexPage,
+        numbers: &[u32],
+        mut visit: impl FnMut(usize, &[u8]) -> Option<()>,
+    ) -> Option<()> {
+        let mut at = 0;
+        for numbers in numbers.chunk_by(|one, other| one / PAGE_ITEMS == other / PAGE_ITEMS) {
+            let page = self.page(page_of(numbers[0] / PAGE_ITEMS))?;
+            let input = &mut &page[..];
+            let items = Vec::from_iter(std::iter::from_fn(|| take_bytes(input).ok()));
+            for number in numbers {
+                visit(at, items.get((number % PAGE_ITEMS) as usize)?)?;
+                at += 1;
+            }
+        }
+        Some(())
+    }
+
+    pub(crate) fn bins(&self) -> Option<Bins> {
+        self.decoded(IndexPage::Bins(self.tenant))
+    }
+
+    pub(crate) fn names(&self) -> Option<Names> {
+        if self.stream_count == 0 { Some(Names::new()) } else { self.decoded(IndexPage::Names(self.tenant)) }
+    }
+
+    /// Returns the half minutes that overlap with `range`.
+    pub(crate) fn within(&self, range: &TimeRange) -> Halves {
+        halves(self.window, Times { first: range.start.as_nanos(), last: range.end.as_nanos().saturating_sub(1) })
+    }
+
+    /// Returns times between which all entries of a bin are.
+    pub(crate) fn times_of(&self, bin: &Bin) -> Times {
+        let all = self.cover.extents[bin.extent as usize].times();
+        let (first, last) = times_of(slot_of(self.window.start().as_nanos()) + i64::from(bin.slot)).into_inner();
+        bin.level.map_or(all, |_| Times { first: first.max(all.first), last: last.min(all.last) })
+    }
+
+    fn decoded<T: DeserializeOwned>(&self, page: IndexPage) -> Option<T> {
+        codec::decode_large(VERSION, &self.page(page)?).ok()
+    }
+
+    fn page(&self, page: IndexPage) -> Option<Vec<u8>> {
+        let value = self.view.value(Family::Extents, &index_key(self.window, page)).ok()??;
+        self.decoder.borrow_mut().expand(&Column::take(&mut &value[..]).ok()?, PAGE_BYTES_MAX).ok()
+    }
+}
+
+impl Cover {
+    pub(crate) fn has(&self, segment: &SegmentId) -> bool {
+        self.segments.binary_search(segment).is_ok()
+    }
+
+    pub(crate) fn id(&self, extent: &Covered) -> ExtentId {
+        ExtentId { segment: self.segments[extent.segment as usize], from: extent.from, to: extent.to }
+    }
+}
+
+impl Covered {
+    pub(crate) fn times(&self) -> Times {
+        Times { first: self.first, last: self.last }
+    }
+}
+
+impl<'a> Stream<'a> {
+    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+        put_bytes(out, &[&self.active.to_le_bytes(), &self.shared.to_le_bytes(), self.labels].concat());
+    }
+
+    fn of(mut item: &'a [u8]) -> Option<Self> {
+        let mut take = || take_array(&mut item).ok().map(|bytes| Halves::from_le_bytes(*bytes));
+        Some(Self { active: take()?, shared: take()?, labels: item })
+    }
+}
+
+/// Returns the half minutes of a window that overlap with `times`.
+pub(crate) fn halves(window: Window, times: Times) -> Halves {
+    let half = |time: i64| time.saturating_sub(window.start().as_nanos()).div_euclid(HALF_MINUTE);
+    let (first, last) = (half(times.first).max(0), half(times.last).min(LAST_HALF));
+    if first > last { 0 } else { (2 << last) - (1 << first) }
+}
+
+/// Returns the key of a label in the postings.
+pub(crate) fn label_hash(name: &str, value: &str) -> u32 {
+    XxHash3_64::oneshot_with_seed(XxHash3_64::oneshot(name.as_bytes()), value.as_bytes()) as u32
+}
+
+/// Returns the number of pages over which the postings of this many streams are spread.
+pub(crate) fn postings_pages(stream_count: u32) -> u32 {
+    stream_count / (2 * PAGE_ITEMS) + 1
+}
+
+/// Readers ignore an index of another version, and the store builds it again.
+pub(crate) const VERSION: u8 = 1;
+/// Number of streams or extents in a page.
+pub(crate) const PAGE_ITEMS: u32 = 64;
+/// Maximum size of a decompressed page.
+const PAGE_BYTES_MAX: usize = 64 << 20;
+const LAST_HALF: i64 = Window::LENGTH.as_nanos() as i64 / HALF_MINUTE - 1;
