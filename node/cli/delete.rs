@@ -150,9 +150,10 @@ impl Delete {
             let answer = node.client.post(PATH, &parameters, node.headers().as_slice(), b"")?.accepted(&node.client)?;
             (answer, node.deletions()?.into_iter().rfind(|deletion| deletion.query == logql))
         };
+        let tenant = if node.tenant.is_some() { " with the same --tenant" } else { "" };
         let next = match made.map(|made| printable(&made.request_id)) {
             Some(_) if self.now => format!("; {ERASING}\n{}", status::UNTOUCHED),
-            Some(id) => format!("; to undo this within 24 hours, run `logmesh delete --undo {id}`"),
+            Some(id) => format!("; to undo this within 24 hours, run `logmesh delete --undo {id}`{tenant}"),
             None => String::new(),
         };
         writeln!(out, "deleted {}{next}", node.reach(&answer))?;

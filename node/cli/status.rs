@@ -76,7 +76,10 @@ pub(super) fn leaving_progress(mesh: &Mesh) -> String {
     let names = Vec::from_iter(away.iter().map(|member| called(member))).join(", ");
     if away.is_empty() {
         let owed: u64 = mesh.remaining().map(|member| member.owed_batches).sum();
-        let left = human_count(owed.max(mesh.balance.unconfirmed_batches));
+        let left = match owed.max(mesh.balance.unconfirmed_batches) {
+            0 => return "copying data to the other nodes".to_owned(),
+            left => human_count(left),
+        };
         return format!(
             "copying data to the other nodes; {left} batches remain{}",
             time_left(mesh.balance.remaining_seconds)
@@ -247,6 +250,16 @@ mod tests {
             "repair":{"rounds":1,"in_sync":1,"last_round_seconds_ago":2.0,"batches_received":1,"bytes_received":1,
             "damaged_batches":0}}"#;
         serde_json::from_str(json).unwrap()
+    }
+
+    #[test]
+    fn a_leave_shows_no_amount_before_it_has_counted_or_after_its_end() {
+        let mut mesh = mesh();
+        assert_eq!(leaving_progress(&mesh), "copying data to the other nodes");
+        (mesh.balance.unconfirmed_batches, mesh.balance.moving_bytes) = (40, 900);
+        assert!(leaving_progress(&mesh).contains("40 batches remain") && balance::show(&mesh).contains("move to them"));
+        mesh.state = status::NodeState::Left;
+        assert_eq!(balance::show(&mesh), "");
     }
 
     #[test]

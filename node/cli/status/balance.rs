@@ -1,7 +1,7 @@
 //! Shows which data moves between nodes because one accepts more than its share or is short of space.
 
 use logmesh::api::problems::NEARLY_FULL;
-use logmesh::api::status::{Balance, DiskState, MemberState};
+use logmesh::api::status::{Balance, DiskState, MemberState, NodeState};
 
 use super::super::output::human_bytes;
 use super::{Mesh, called, time_left};
@@ -17,7 +17,7 @@ pub(super) fn show(mesh: &Mesh) -> String {
     if has_released {
         lines.push("this node keeps only its share of the records that it accepts".to_owned());
     }
-    if moving_bytes > 0 {
+    if moving_bytes > 0 && mesh.state != NodeState::Left {
         lines.push(format!(
             "{} on this node are for other nodes, and move to them{}",
             human_bytes(moving_bytes),
