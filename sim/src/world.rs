@@ -549,7 +549,15 @@ impl World {
             let mine = host.replica.as_ref()?.row();
             // After the loss of a disk, a slow clock gives a lower incarnation than that of the old row.
             let is_new = |row: &MemberRow| row.incarnation >= host.start_incarnation && row.disks.contains(&mine.disk);
-            Some((host.id, witnesses.iter().filter_map(|witness| witness.members_table().row(host.id)).any(is_new)))
+            // A start from an old disk can repeat the incarnation of a run that has stopped cleanly.
+            let is_old_stop = |row: &MemberRow| {
+                row.state.is_member()
+                    && row.mark.is_some()
+                    && mine.mark.is_none()
+                    && row.incarnation >= mine.incarnation
+            };
+            let rows = || witnesses.iter().filter_map(|witness| witness.members_table().row(host.id));
+            Some((host.id, rows().any(is_new) && !rows().any(is_old_stop)))
         };
         let unestablished: Vec<_> =
             self.hosts.values().filter(|host| !host.is_established).filter_map(is_known).collect();

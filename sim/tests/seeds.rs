@@ -270,6 +270,7 @@ const FIXED: &[(u64, &str)] = &[
     (10_000_000_103_289, "simulator: it expected heads to cover a copy that a rollback had taken"),
     (10_000_000_305_282, "simulator: it took a rollback for a lost disk, although the host had never started empty"),
     (10_000_000_308_302, "a late confirmation from before a rollback counted for the new run of its sender"),
+    (10_001_000_005_546, "simulator: it took the row of a clean stop for that of a later start from an old disk"),
     (10_000_000_309_422, "simulator: it expected an erasure to wait for a host that had just been rolled back"),
     (
         10_000_000_309_512,
