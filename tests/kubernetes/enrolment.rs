@@ -66,10 +66,12 @@ fn a_replaced_host_takes_over_and_only_a_deleted_one_is_forgotten() {
     let member = &mesh.nodes[1];
     let (url, token) = (member.client().url(""), member.plan.data.join("admin.token").display().to_string());
     let ask = || run_logmesh(&["query", r#"{app="a"}"#, "--tenant", "shop", "--node", &url, "--token-file", &token]);
-    let (_, _, warnings) = eventually(LONG_TIMEOUT, "the line arrives, and n2 is not missed", || {
-        Some(ask()).filter(|(_, lines, warnings)| lines.contains("paid") && !warnings.contains("n2"))
+    // Queries learn of a change a moment after the list of hosts shows it.
+    eventually(LONG_TIMEOUT, "the line arrives, and only n3 is missed", || {
+        let (_, lines, warnings) = ask();
+        let is_warned = warnings.contains("the forwarder n3 has been silent") && !warnings.contains("n2");
+        (lines.contains("paid") && is_warned).then_some(())
     });
-    assert!(warnings.contains("the forwarder n3 has been silent"), "{warnings}");
 }
 
 #[test]

@@ -109,7 +109,11 @@ impl Roster {
         };
         let predecessors = Vec::from_iter(self.rows().filter(is_predecessor).cloned());
         let replaces = predecessors.first().map(|row| row.id.clone());
-        predecessors.into_iter().for_each(|row| self.retire(row));
+        for mut row in predecessors {
+            // Its last contact may have been with another member, whose row must lose against this one.
+            row.touch(claims.issued);
+            self.retire(row);
+        }
         if let Some(known) = self.entries.get(&claims.id) {
             return Ok(known.row.host.clone());
         }
@@ -282,6 +286,21 @@ mod tests {
                 assert_eq!(name.as_deref(), Ok(expected), "{tenants} {takes_over} {seconds}");
             }
             assert_eq!(roster.rows().any(|row| row.is_replaced), takes_over && expected == "WEB");
+        }
+    }
+
+    #[test]
+    fn a_replaced_pod_returns_only_with_a_later_contact() {
+        let key = key("a", |_| ());
+        let pod = |id, seconds| Claims { key: CLUSTER_KEY.to_owned(), ..claims(&key, id, "web", seconds) };
+        for (contact, is_replaced) in [(5, true), (7, false)] {
+            let (mut one, mut other) = (Roster::default(), Roster::default());
+            for claims in [pod("1", 0), pod("2", 6)] {
+                one.enrol((&keys(&[&key]), &key), &claims, false, PATIENCE).unwrap();
+            }
+            other.update(&pod("1", 0), at(contact), Row::resume);
+            other.changes(0, 9).0.into_iter().for_each(|row| one.merge(row));
+            assert_eq!(one.entries["1"].row.is_replaced, is_replaced, "{contact}");
         }
     }
 
