@@ -69,7 +69,7 @@ fn migrate(site: &mut Site) -> Outcome {
             require(count <= new as f64, format!("{} has {count} segments without a summary", node.plan.name))
         })?;
         // The hours of the new records keep changing.
-        let unindexed = || node.client().metric(UNINDEXED).unwrap_or_default();
+        let unindexed = || node.client().metric(UNINDEXED).unwrap_or(if is_baseline() { 0.0 } else { f64::NAN });
         wait(|| require(unindexed() <= 2.0, format!("{} has {} hours to index", node.plan.name, unindexed())))?;
     }
     Ok(())

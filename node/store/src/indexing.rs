@@ -62,8 +62,11 @@ impl Db {
         if new == 0 || !is_quiet && new < all / GROWTH_PARTS {
             return Ok(new == 0);
         }
-        // Scans and the scrub report an unreadable header. Its repair changes the window.
-        let Some(pages) = cores::at_low_priority(|| build(&view, window, &segments)) else { return Ok(true) };
+        let Some(pages) = cores::at_low_priority(|| build(&view, window, &segments)) else {
+            // Scans and the scrub report an unreadable header. Its repair ends the pause.
+            self.unindexed.lock().waiting.insert(window, Some(Instant::now() + RETRY_AFTER));
+            return Ok(false);
+        };
         drop(view);
         self.write_index(window, pages)
     }
@@ -111,6 +114,8 @@ impl View<'_> {
 
 /// Time after which one call begins no further window.
 const STEP_MAX: Duration = Duration::from_millis(500);
+/// The pause after a build has failed to read a header.
+const RETRY_AFTER: Duration = Duration::from_mins(10);
 /// A changing window is indexed again when one of this many parts is new. Each header is then read about this many times.
 const GROWTH_PARTS: u64 = 4;
 /// A window waits for one of this many parts of the quiet time in any case. Bursts, refills and erasures change it more often.

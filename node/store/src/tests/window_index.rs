@@ -99,6 +99,22 @@ fn an_index_is_not_written_if_a_segment_changes_while_it_is_built() {
 }
 
 #[test]
+fn a_window_waits_for_its_index_while_a_header_cannot_be_read() {
+    let (world, extents) = filled(world());
+    world.drop_segment(&segment(1));
+    let world = world.reopen().0;
+    let (db, key) = (world.store.db(), extent_key(&extents[0]));
+    let family = db.family(Family::Extents);
+    let header = db.rocks.get_cf(family, key).unwrap().unwrap();
+    db.rocks.delete_cf(family, key).unwrap();
+    index(&world);
+    assert_eq!((has_index(&world), db.unindexed.lock().waiting.len()), (false, 1));
+    db.rocks.put_cf(family, key, header).unwrap();
+    index(&world);
+    assert_eq!((has_index(&world), db.unindexed.lock().waiting.len()), (true, 0));
+}
+
+#[test]
 fn answers_are_right_without_any_one_page_and_beyond_the_memory_of_an_index() {
     use IndexPage::{Bins, Counts, Cover, Postings, Streams};
     for page in [Cover, Bins(0), Counts(0, 1), Streams(0, 1), Postings(0, 0), Postings(0, 1)] {
