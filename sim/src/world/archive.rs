@@ -35,8 +35,15 @@ pub(super) struct Bucket {
     rng: ChaCha8Rng,
 }
 
-/// The host that has uploaded a batch, and the erasures that it knew.
-type Upload = (NodeId, BTreeSet<DeletionId>);
+/// One upload of a batch.
+#[derive(Clone)]
+struct Upload {
+    host: NodeId,
+    /// The erasures that the host knew.
+    known: BTreeSet<DeletionId>,
+    /// The rows that the mesh had forgotten to make room.
+    ended: BTreeSet<DeletionId>,
+}
 
 /// An object. The listing of a damaged one looks intact.
 #[derive(Clone)]
