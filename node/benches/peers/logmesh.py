@@ -71,8 +71,8 @@ class Logmesh(Server):
 
     def ask(self, logs: Logs, query: Query, text: str) -> tuple[float, Answer]:
         if query.lists_values:
-            seconds, _, body = self.get(f"/loki/api/v1/label/{text}/values?start={logs.start}&end={logs.end}")
-            return seconds, of_groups([value, "1"] for value in json.loads(body)["data"])
+            seconds, data = self.ask_completely(f"label/{text}/values?start={logs.start}&end={logs.end}")
+            return seconds, of_groups([value, "1"] for value in data)
         parameters: dict[str, str | int] = {"query": logs.fill(text)}
         if query.returns_lines:
             parameters |= {"start": logs.start, "end": logs.end, "limit": 100}
@@ -81,13 +81,18 @@ class Logmesh(Server):
         else:
             parameters |= {"time": logs.end}
         route = "query" if "time" in parameters else "query_range"
-        seconds, response, body = self.get(f"/loki/api/v1/{route}?{urlencode(parameters)}")
-        if response.getheader("Logmesh-Complete") != "true":
-            raise Refused("the answer is incomplete")
-        result = json.loads(body)["data"]["result"]
+        seconds, data = self.ask_completely(f"{route}?{urlencode(parameters)}")
+        result = data["result"]
         if query.returns_lines:
             return seconds, of_lines(entry[0] for stream in result for entry in stream["values"])
         if not query.step:
             return seconds, of_groups([*series["metric"].values(), series["value"][1]] for series in result)
         points = ((series["metric"], *point) for series in result for point in series["values"])
         return seconds, of_groups([str(int(at) - query.step), *labels.values(), value] for labels, at, value in points)
+
+    def ask_completely(self, path: str) -> tuple[float, Any]:
+        """Returns the time and the data of an answer of Loki's API. Fails if it is incomplete."""
+        seconds, response, body = self.get(f"/loki/api/v1/{path}")
+        if response.getheader("Logmesh-Complete") != "true":
+            raise Refused("the answer is incomplete")
+        return seconds, json.loads(body)["data"]

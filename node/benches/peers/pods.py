@@ -22,6 +22,7 @@ from tempfile import TemporaryDirectory
 from urllib.parse import urlencode
 
 from answers import difference
+from baseline import Baseline
 from cases import Query, as_list
 from logmesh import Logmesh
 from logs import HOUR, Logs, generate
@@ -39,15 +40,12 @@ TARGETS = {
 DAY = 24 * HOUR
 MILLIONS_PER_DAY = 1000
 LINE_BYTES = 230
-# The logs are sent in slices of at most this size. An interrupted run sends its last slice again.
+# The logs are sent in slices of at most this size. SIGTERM waits for the end of a slice. After any other
+# interruption, the last slice is sent again, so that the store has duplicates.
 SLICE_BYTES = 500_000_000
 FREE_BYTES_MIN = 10_000_000_000
 # One pod of this service has 0.04 % of the lines.
 SERVICE = "refund-api"
-
-
-class Baseline(Logmesh):
-    name = "baseline"
 
 
 class Cluster(Logs):
@@ -73,8 +71,10 @@ class Cluster(Logs):
                 sys.exit(f"error: the disk is nearly full; {system.name} has {at} of {count} slices")
             # Seeds that differ by a multiple of 65,536 have the same hosts.
             options = ["--seed", str(at << 16), "--clients", "1", "--to", system.push_url]
+            signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
             generate(binary, "cluster", self.size // count, range(borders[at], borders[at + 1]), *options)
             progress.write_text(json.dumps([at + 1, seconds + system.cpu_seconds()]))
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
         system.settle_fully()
         seconds += system.cpu_seconds() if sent < count else 0
         progress.write_text(json.dumps([count, seconds]))
