@@ -4,6 +4,7 @@ use super::Replica;
 use super::handover::{Verdict, judge, linger};
 use super::interface::Event;
 use super::shedding::SHORT_PERCENT;
+use crate::id::NodeId;
 use crate::member::{Mark, MemberState};
 use crate::message::Intent;
 use crate::segment::{Class, SegmentId};
@@ -27,7 +28,7 @@ impl Replica {
         if is_leaving && !self.members.has_others() {
             return;
         }
-        let (surplus, mut waiting) = (self.surplus(), 0);
+        let (surplus, mut waiting, mut steps) = (self.surplus(), 0, 0);
         let mut asks = self.handover.next_turn(&self.context, &surplus, is_leaving);
         let mut is_handed_over = self.segments.is_loaded() && self.journal.is_stored();
         for id in surplus {
@@ -41,13 +42,16 @@ impl Replica {
             let verdict = if is_unfinished { Verdict::Wait } else { verdict };
             match if is_leaving { verdict } else { linger(scope!(self), &id, verdict) } {
                 Verdict::Keep => {}
-                Verdict::Wait => (is_handed_over, waiting) = (false, waiting + self.segments.held(&id).len()),
+                Verdict::Wait => {
+                    let (batches, holders) = self.unconfirmed(&id);
+                    (is_handed_over, waiting, steps) = (false, waiting + batches, steps + batches * holders.max(1));
+                }
                 Verdict::Drop if is_leaving => {}
                 Verdict::Drop => self.drop_segment(id, Event::Dropped { segment: id, expired: false }),
             }
         }
         asks.send(scope!(self), Intent::Drop);
-        self.handover.progress.note(self.context.now.instant, waiting);
+        self.handover.progress.note(self.context.now.instant, waiting, steps);
         if is_leaving && is_handed_over {
             // The mark tells the other nodes that segments may have lost a copy.
             let may_have_skipped =
@@ -57,6 +61,14 @@ impl Replica {
             });
             self.context.event(Event::Left);
         }
+    }
+
+    /// Returns the numbers of a segment's batches, and of the live holders that have yet to confirm them. Holders confirm in
+    /// different orders, so few segments have all confirmations at first.
+    fn unconfirmed(&self, id: &SegmentId) -> (u64, u64) {
+        let (members, Some(segment)) = (&self.members, self.segments.find(id)) else { return (0, 0) };
+        let is_open = |holder: &&NodeId| members.is_live(**holder) && segment.confirmed_at(members, **holder).is_none();
+        (segment.held.len(), self.facts().holders(id, segment).iter().filter(is_open).count() as u64)
     }
 
     /// Returns the segments of which this node is no holder, or was none at the last tick.

@@ -49,6 +49,7 @@ impl Refill {
         self.is_lacking = lacking > 0;
         // Each other holder of a batch has counted it.
         let witnesses = usize::from(context.config.copies).saturating_sub(1).min(self.volumes.len()).max(1);
-        self.progress.note(context.now.instant, lacking.div_ceil(witnesses as u64));
+        let batches = lacking.div_ceil(witnesses as u64);
+        self.progress.note(context.now.instant, batches, batches);
     }
 }

@@ -26,6 +26,18 @@ fn a_member_leaves_with_a_year_of_segments_and_shows_its_progress() {
 }
 
 #[test]
+fn a_leave_shows_its_end_before_any_segment_has_all_confirmations() {
+    let mut world = aged(3, 50, &World::fast_config());
+    world.host(2).disk.fails_reads = true;
+    world.send_input(0, Input::Leave);
+    world.run_for(secs(15));
+    let shown = world.host(0).replica.as_ref().unwrap().balance_status().handover;
+    assert!(shown.batches == 50 && shown.time.is_some(), "{shown:?}");
+    world.run_for(secs(70));
+    assert_eq!(world.host(0).replica.as_ref().unwrap().balance_status().handover.time, None);
+}
+
+#[test]
 fn a_replaced_disk_shows_when_it_is_full_again_and_gets_each_batch_once() {
     let pages = Pages { segments: 4, ..Pages::default() };
     let mut world = aged(3, 600, &Config { pages, ..World::fast_config() });
