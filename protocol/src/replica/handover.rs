@@ -93,7 +93,7 @@ pub(super) fn judge(
         return Verdict::Keep;
     }
     let (context, members) = (&*scope.context, scope.members);
-    let Some(segment) = scope.segments.find_mut(&id) else { return Verdict::Keep };
+    let Some(segment) = scope.segments.find_to_note(&id, |_| false) else { return Verdict::Keep };
     segment.keep_confirmations_of(holders);
     if is_changing(&id) {
         // Dropping the segment now would also delete the batch that is being stored, which the holders might not have
@@ -129,8 +129,9 @@ pub(super) fn judge(
 /// Delays the verdict to drop a segment that no origin vouches for. A survey asks the nodes at different times, and must
 /// find the segment on this node or on its holders.
 pub(super) fn linger(scope: &mut Scope<'_>, id: &SegmentId, verdict: Verdict) -> Verdict {
-    let Some(segment) = scope.segments.find_mut(id) else { return verdict };
     let must_linger = verdict == Verdict::Drop && scope.members.has_released(id.origin());
+    let changes_totals = |segment: &Segment| segment.confirmed_since.is_some() != must_linger;
+    let Some(segment) = scope.segments.find_to_note(id, changes_totals) else { return verdict };
     // A new batch begins the time again, even if the holders have confirmed it since the last tick.
     let since = segment.confirmed_since.unwrap_or(scope.context.now.instant).max(segment.stored_at);
     segment.confirmed_since = must_linger.then_some(since);

@@ -119,7 +119,7 @@ impl Replica {
             self.on_missing(from, id, &missing, intent);
         }
         let (mut settled, mut is_damaged) = (SeqSet::new(), false);
-        if let Some(segment) = self.segments.find_mut(&id) {
+        if let Some(segment) = self.segments.find_to_note(&id, |it| it.is_equal_at(&self.members, from)) {
             match has.held.is_superset(&segment.held) {
                 // The peer's copy counts as equal again only after the roots have been compared.
                 true => segment.note_unequal(from),
@@ -202,10 +202,10 @@ impl Replica {
             show_tree(scope!(self), from, has.segment, vec![Path::ROOT]);
             return None;
         }
-        let segment = self.segments.find_mut(&has.segment).filter(|segment| segment.held == has.held);
         // The peer's copy does not count as a replica if the peer is about to drop it.
         let counts = intent != Intent::Drop && is_of_present_runs(&self.context, &self.members, from, salt);
-        if let Some(segment) = segment.filter(|_| counts) {
+        let segment = self.segments.find_to_note(&has.segment, |_| counts);
+        if let Some(segment) = segment.filter(|segment| counts && segment.held == has.held) {
             segment.note_equal(&self.members, from, mine);
         }
         Some(theirs)
@@ -219,7 +219,9 @@ impl Replica {
         }
         let word = u64::from_le_bytes(salt);
         for (id, shown) in segments.into_iter().take(SEGMENTS_MAX) {
-            let Some(segment) = self.segments.find_mut(&id) else { continue };
+            let Some(segment) = self.segments.find_to_note(&id, |it| !it.is_equal_at(&self.members, from)) else {
+                continue;
+            };
             let Some(root) = segment.root().filter(|root| root.salted(word) == shown) else { continue };
             segment.note_equal(&self.members, from, root);
             match intent {

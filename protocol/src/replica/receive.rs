@@ -116,7 +116,8 @@ impl Receiving {
     /// Returns the batches of a segment that are being stored.
     pub(super) fn underway(&self, segment: &SegmentId) -> SeqSet {
         let storing = self.storing.range((*segment, 0)..=(*segment, u32::MAX)).map(|((_, seq), _)| *seq);
-        let adopting = self.adopting.keys().filter(|extent| extent.segment == *segment);
+        let adopting = self.adopting.range(ExtentId { segment: *segment, from: 0, to: 0 }..).map(|(extent, _)| extent);
+        let adopting = adopting.take_while(|extent| extent.segment == *segment);
         adopting.fold(storing.collect(), |set: SeqSet, extent| set.union(&extent.seqs()))
     }
 

@@ -88,7 +88,7 @@ impl Scrub {
     /// Tells whether a segment was read since peers began to ask whether they may drop their copies. If not, schedules it,
     /// because the ledger also lists batches with undetected damage.
     pub(super) fn has_checked(&mut self, context: &mut Context, segments: &mut Segments, id: SegmentId) -> bool {
-        let (now, Some(segment)) = (context.now.instant, segments.find_mut(&id)) else { return false };
+        let (now, Some(segment)) = (context.now.instant, segments.find_to_note(&id, |_| false)) else { return false };
         let since =
             segment.relied_on.filter(|(_, last)| context.ago(*last) < HANDOVER_PAUSE_MAX).map_or(now, |it| it.0);
         segment.relied_on = Some((since, now));

@@ -24,7 +24,7 @@ mod segment;
 #[derive(Debug, Default)]
 pub(super) struct Segments {
     map: BTreeMap<SegmentId, Segment>,
-    /// The totals of each window that has a segment. Any mutable access to a segment clears those of its window.
+    /// The totals of each window that has a segment. Mutable access to a segment clears those of its window.
     windows: BTreeMap<Window, Totals>,
     /// Segments whose whole ledger is in memory.
     warm: BTreeSet<SegmentId>,
@@ -67,8 +67,20 @@ impl Segments {
     }
 
     pub(super) fn find_mut(&mut self, id: &SegmentId) -> Option<&mut Segment> {
+        self.find_to_note(id, |_| true)
+    }
+
+    /// Like [`Segments::find_mut`], but keeps the totals unless the caller `changes_totals`. A handover takes notes on all its
+    /// segments every few seconds.
+    pub(super) fn find_to_note(
+        &mut self,
+        id: &SegmentId,
+        changes_totals: impl FnOnce(&Segment) -> bool,
+    ) -> Option<&mut Segment> {
         let segment = self.map.get_mut(id)?;
-        self.windows.insert(id.window, Totals::default());
+        if changes_totals(segment) {
+            self.windows.insert(id.window, Totals::default());
+        }
         Some(segment)
     }
 
