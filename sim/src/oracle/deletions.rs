@@ -1,10 +1,11 @@
 //! Checks delete requests: a node confirms a request only when it is durable, no node forgets it afterwards, a
 //! cancelled request stays cancelled, and after convergence all members know all requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use logmesh_protocol::deletion::{Deletion, DeletionId, DeletionTable};
+use logmesh_protocol::id::BatchId;
 use logmesh_protocol::time::Timestamp;
 
 use crate::host::Host;
@@ -26,6 +27,8 @@ pub(crate) struct Asked {
     pub(crate) at: u64,
     /// Whether the mesh has forgotten the row to make room.
     pub(crate) is_forgotten: bool,
+    /// The batches that were accepted after that.
+    pub(crate) later: BTreeSet<BatchId>,
     /// Slots of the disks that have the request, and the simulation time since when.
     disks: BTreeMap<u16, u64>,
     /// Slots of the disks that have the cancellation of the request, and since when.
@@ -41,8 +44,14 @@ impl Deletions {
     /// Records a request or its cancellation.
     pub(crate) fn ask(&mut self, row: &Deletion, at: u64) {
         let lasting = Deletion { is_cancelled: false, ..row.clone() };
-        let new =
-            || Asked { row: lasting, at, is_forgotten: false, disks: BTreeMap::new(), cancelled_on: BTreeMap::new() };
+        let new = || Asked {
+            row: lasting,
+            at,
+            is_forgotten: false,
+            later: BTreeSet::new(),
+            disks: BTreeMap::new(),
+            cancelled_on: BTreeMap::new(),
+        };
         self.asked.entry(row.id()).or_insert_with(new);
     }
 

@@ -41,8 +41,6 @@ struct Upload {
     host: NodeId,
     /// The erasures that the host knew.
     known: BTreeSet<DeletionId>,
-    /// The rows that the mesh had forgotten to make room.
-    ended: BTreeSet<DeletionId>,
 }
 
 /// An object. The listing of a damaged one looks intact.

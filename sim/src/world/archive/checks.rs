@@ -100,22 +100,21 @@ impl World {
     pub(super) fn note_upload(&mut self, id: NodeId, batches: &[Records]) {
         let Some(replica) = &self.hosts[&id].replica else { return };
         let erasures = replica.deletions().rows().filter(|row| row.is_erasure());
-        let ended = self.oracle.deletions.asked.iter().filter(|(_, asked)| asked.is_forgotten).map(|(row, _)| *row);
-        let upload = Upload { host: id, known: erasures.map(Deletion::id).collect(), ended: ended.collect() };
+        let upload = Upload { host: id, known: erasures.map(Deletion::id).collect() };
         for batch in batches {
             self.bucket.uploads.entry((batch.segment, batch.seq)).or_default().push(upload.clone());
         }
     }
 
-    /// Tells whether a host has uploaded a batch without an erasure that had ended, or that did not wait for the host.
+    /// Tells whether a host has uploaded a batch without an erasure that ended before the batch, or did not wait for the host.
     fn has_escaped(&self, batch: &Records, erasure: DeletionId) -> bool {
         // Excuse: "A node that is cut off, and was forgotten or is still unknown, can upload erased records."
         let is_stranger = |upload: &Upload| self.bucket.unawaited.contains(&(erasure, upload.host));
         // A host that was away still has the row, and cannot know of records that have arrived since its end.
         // Excuse: "and so is the number of erased ones that still hide late records."
-        let is_late = |upload: &Upload| upload.ended.contains(&erasure);
+        let is_late = self.oracle.deletions.asked.get(&erasure).is_some_and(|asked| asked.later.contains(&batch.id));
         let mut uploads = self.bucket.uploads.get(&(batch.segment, batch.seq)).into_iter().flatten();
-        uploads.any(|upload| !upload.known.contains(&erasure) && (is_stranger(upload) || is_late(upload)))
+        uploads.any(|upload| !upload.known.contains(&erasure) && (is_stranger(upload) || is_late))
     }
 
     /// Checks that no object has records of an erasure that a host calls done.
