@@ -224,6 +224,7 @@ impl Replica {
             Input::Message { from, message } => self.on_message(from, message),
             Input::Batches { from, frames } => self.on_batches(from, frames),
             Input::Extent { from, extent, bytes } => self.on_extent(from, extent, bytes),
+            Input::Coalesced(extent) => self.on_coalesced(extent),
             Input::Sealed { segment, extent } => self.on_sealed(segment, extent),
             Input::Adopted { from, extent, batches } => self.on_adopted(from, extent, batches),
             Input::LedgerLoaded { segment, entries } => self.segments.on_loaded(&mut self.context, segment, entries),

@@ -266,6 +266,14 @@ impl Disk {
         Some(self.extent_bytes(extent)?.1)
     }
 
+    /// Replaces the first two neighbouring extents of a segment with one, and returns it.
+    pub fn coalesce(&mut self, segment: SegmentId) -> Option<ExtentId> {
+        let extents = &self.segments.get(&segment)?.extents;
+        let (one, next) = extents.iter().zip(extents.iter().skip(1)).find(|(one, next)| one.1 == next.0)?;
+        let extent = ExtentId { segment, from: one.0, to: next.1 };
+        self.seal(extent).map(|_| extent)
+    }
+
     /// Returns the content of a sealed extent, and the size that a real extent would have. Returns `None` if the extent
     /// does not exist or a batch is corrupt.
     pub fn extent_bytes(&self, extent: ExtentId) -> Option<(Bytes, u64)> {

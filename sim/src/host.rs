@@ -475,6 +475,16 @@ impl Host {
         }
     }
 
+    /// Coalesces extents of the segment on which a disk task is about to work, if the state machine allows it.
+    pub fn coalesce_before(&mut self, work: &DiskTask) -> Option<Input> {
+        let segment = match work {
+            DiskTask::Output(Output::Verify(segment) | Output::Erase { segment, .. }) => *segment,
+            DiskTask::Output(Output::SendExtent { extent, .. } | Output::Seal(extent)) => extent.segment,
+            DiskTask::Output(_) | DiskTask::Group(_) | DiskTask::Frames(..) => return None,
+        };
+        self.replica.as_ref()?.may_coalesce().then(|| self.disk.coalesce(segment))?.map(Input::Coalesced)
+    }
+
     /// Seals the batches as they were when the seal began, as the real store does.
     fn seal(&mut self, extent: ExtentId) -> Input {
         let (sealed, read) = (self.disk.seal(extent), self.sealing.remove(&extent));

@@ -1,4 +1,4 @@
-//! An hour with many streams gives the same answers before and after it is indexed, and an erasure reaches its index.
+//! An hour with many streams gives the same answers before and after it is coalesced and indexed, and an erasure reaches its index.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -27,10 +27,15 @@ fn an_index_changes_no_answer_and_loses_an_erased_label() {
     for node in &mut mesh.nodes {
         node.terminate();
         node.restart();
+        let is_coalesced = || node.client().metric(UNCOALESCED) == Some(0.0);
+        eventually(LONG_TIMEOUT, "the extents are coalesced", || is_coalesced().then_some(()));
         let is_indexed = || search(&node.plan.data, MARKER).iter().any(|(form, _)| *form == Form::WindowIndex);
         eventually(LONG_TIMEOUT, "the hour is indexed", || is_indexed().then_some(()));
     }
+    // A new member gets the extents that the running nodes have just coalesced.
+    mesh.nodes.push(mesh.plan("c").start());
     mesh.wait_met();
+    mesh.wait_converged(LONG_TIMEOUT);
     mesh.nodes.iter().for_each(|node| assert_eq!(answers(node, start), before));
 
     delete(&mesh.nodes[0], "- --since 1d --now --secret --yes", &format!("{{team=`{MARKER}`}}")).unwrap();
@@ -93,3 +98,4 @@ fn trace(pod: u64, minute: u64) -> String {
 }
 
 const PODS: u64 = 300;
+const UNCOALESCED: &str = "logmesh_store_uncoalesced_segments";

@@ -52,12 +52,14 @@ class Logmesh(Server):
         wait_until("all records are sealed", is_sealed)
 
     def settle_fully(self) -> None:
-        def is_indexed() -> bool:
+        def count_waiting() -> int:
             time.sleep(0.5)
-            return not re.search(rb"\nlogmesh_store_un(summarized|indexed)_\w+ [1-9]", self.get("/metrics")[2])
+            return sum(map(int, re.findall(rb"\nlogmesh_store_un[a-z]+ed_\w+ (\d+)", self.get("/metrics")[2])))
 
         self.settle()
-        wait_until("all hours are indexed", is_indexed)
+        # A large store takes hours, so only a standstill times out.
+        while waiting := count_waiting():
+            wait_until("the store coalesces or indexes", lambda: count_waiting() < waiting)
 
     def disk_bytes(self) -> int:
         """Returns the size of the data directory, once the node has deleted the unsealed copies."""

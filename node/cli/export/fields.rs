@@ -110,7 +110,7 @@ fn sample(source: &Source, tenants: &[String], range: TimeRange) -> Result<Detec
         };
         count += 1;
         let spread_bytes: u64 = spread.iter().map(|(.., group): &Placed<'_>| group.bytes).sum();
-        if spread.len() > GROUPS_MAX || (spread.len() > 1 && spread_bytes > SAMPLE_BYTES_MAX) {
+        if spread.len() > GROUPS_MAX || (spread.len() > 2 * GROUPS_MIN && spread_bytes > SAMPLE_BYTES_MAX) {
             (spread, distance) = (std::mem::take(&mut spread).into_iter().step_by(2).collect(), 2 * distance);
         }
         Ok(ControlFlow::Continue(()))
@@ -167,8 +167,10 @@ fn parse_field(typed: &str) -> Result<(String, Option<Kind>), String> {
 const WHOLE_BYTES_MAX: u64 = 32 << 20;
 /// A larger export has one in this many rows in its sample. A prime, so that it does not follow a period of the rows.
 const STRIDE: u32 = 31;
-/// Maximum estimated size of the groups of a sample, apart from the first and the last one.
+/// Maximum estimated size of the groups of a sample, unless they are few.
 const SAMPLE_BYTES_MAX: u64 = 128 << 20;
+/// A sample keeps this many groups, however large they are. One coalesced extent can have half of [`SAMPLE_BYTES_MAX`].
+const GROUPS_MIN: usize = 4;
 /// Maximum groups of a sample.
 const GROUPS_MAX: usize = 256;
 /// The number of rows below which a sample reads further groups.

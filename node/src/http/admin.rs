@@ -175,6 +175,7 @@ impl App {
         health.under_copied.set(number(segments.under_copied));
         let stats = self.store.stats();
         health.unsummarized_segments.set(number(stats.unsummarized_segments));
+        health.uncoalesced_segments.set(number(stats.uncoalesced_segments));
         health.unindexed_hours.set(number(stats.unindexed_windows));
         health.scrub_overdue.set(i64::from(repair.scrub.is_overdue));
         self.metrics.set_repair(&repair);

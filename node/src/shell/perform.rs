@@ -220,6 +220,7 @@ impl Performer {
             let nothing = Input::Sent { to, segment, seqs: SeqSet::new(), bytes: 0, purpose };
             let bytes = match store.extent_bytes(&extent) {
                 Ok(bytes) => bytes,
+                Err(_) if is_coalesced(store, &extent) => return Some(nothing),
                 Err(error) => {
                     warn!(%segment, %error, "an extent to be sent could not be read");
                     mesh.tell_blocking(verified(store, &mesh, segment));
@@ -384,6 +385,12 @@ fn send_frames(
         return Input::Sent { to, segment, seqs: SeqSet::new(), bytes: 0, purpose };
     }
     Input::Sent { to, segment, seqs, bytes, purpose }
+}
+
+/// Whether a larger extent has replaced this one. The state machine learns of that a moment later.
+fn is_coalesced(store: &Store, extent: &ExtentId) -> bool {
+    let all = store.extents(&extent.segment).unwrap_or_default();
+    all.iter().any(|other| other.id != *extent && other.id.seqs().is_superset(&extent.seqs()))
 }
 
 fn verified(store: &Store, mesh: &Mesh, segment: SegmentId) -> Input {

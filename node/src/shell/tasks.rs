@@ -13,6 +13,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MEMBERS_MAX;
 use logmesh_protocol::message;
 use logmesh_protocol::replica::{Input, Peer};
+use logmesh_protocol::segment::ExtentId;
 use logmesh_query::{Answer, Ask, Gauge, Local, encode_answer, progress, receive_ask};
 use logmesh_runtime::announce::{self, PeerRefusal, Seen};
 use logmesh_runtime::jobs::{Failure, Outcome};
@@ -82,6 +83,24 @@ pub(super) async fn summarize(store: &Store) -> Outcome {
         let has_more =
             has_more.inspect_err(|error| warn!(%error, "cannot save the summaries of segments; trying again soon"));
         sleep(if has_more == Ok(true) { SUMMARIZE_PAUSE } else { TIDY_EVERY }).await;
+    }
+}
+
+/// Lets the store coalesce extents while the node has time to spare, and tells the state machine of the new ones.
+pub(super) async fn coalesce(app: &App) -> Outcome {
+    let App { store, mesh, .. } = app;
+    loop {
+        sleep(TIDY_EVERY).await;
+        while mesh.ask(|replica, _| replica.may_coalesce()).await.ok_or_else(Failure::no_state_machine)? {
+            let coalesced = run_on(store, Store::coalesce).await?;
+            let coalesced = coalesced.inspect_err(|error| warn!(%error, "cannot coalesce extents; trying again soon"));
+            let Ok(Some(extent @ ExtentId { segment, .. })) = coalesced else { break };
+            mesh.tell(Input::Coalesced(extent)).await;
+            if let Ok(all) = run_on(store, move |store| store.extents(&segment)).await? {
+                let (batches, bytes) = (all.iter().map(|it| it.id.seqs().len()), all.iter().map(|it| it.bytes));
+                mesh.tell(Input::Measured { segment, batches: batches.sum(), bytes: bytes.sum() }).await;
+            }
+        }
     }
 }
 

@@ -97,6 +97,7 @@ const JOBS: &[&str] = &[
     "baselines",
     "cache",
     "close-listeners",
+    "coalesce",
     "collect",
     "contacts",
     "costs",

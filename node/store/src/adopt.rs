@@ -19,7 +19,7 @@ use crate::error::{ReadError, SealError, WriteError};
 use crate::extent::{Sealed, hash_of_ids};
 use crate::held::Held;
 use crate::notes;
-use crate::seal::{Change, entries_within};
+use crate::seal::{Change, Expected, entries_within};
 use crate::settings::EXTENT_RAW_BYTES_MAX;
 
 /// Stores the extent `id` from the `bytes` that a peer sent.
@@ -54,7 +54,7 @@ pub(crate) fn adopt(db: &Db, id: &ExtentId, bytes: &Bytes) -> Result<Vec<Stored>
     if !differing.is_empty() {
         return Err(AdoptError::Differs(differing));
     }
-    let change = Change { id: *id, entries, is_held: false };
+    let change = Change { id: *id, entries, expected: Expected::Anything };
     change.write(db, &sealed)?;
     Ok(stored(id, &change.entries))
 }

@@ -25,6 +25,7 @@ use crate::error::ReadError;
 use crate::extent::{Filed, decoder, outline_of};
 use crate::header::BlockEntry;
 use crate::label_index::{LabelIndex, hash_of};
+use crate::opened::pass_count;
 use crate::sections::Tag;
 
 /// The headers that queries have used recently.
@@ -47,6 +48,8 @@ pub(crate) struct Listed {
     pub(crate) value_counts: OnceLock<Bytes>,
     /// The decompressed directory of each block, if it is large, a query has needed it and the cache had space.
     pub(crate) block_directories: Box<[OnceLock<Box<[u8]>>]>,
+    /// The result of [`pass_count`], which needs the sizes of the batches.
+    pub(crate) passes: u64,
     /// When it was last used, as a result of [`seconds`].
     used: AtomicU32,
 }
@@ -242,6 +245,7 @@ impl State {
             let (index, was_searched, names) = Default::default();
             directories.push(Directory { streams, index, was_searched, names });
         }
+        let passes = pass_count(&filed.header);
         (filed.stored_header, filed.header.sizes) = (Bytes::new(), Vec::new());
         filed.header.sections.insert(Tag::Notes, Vec::new());
         // Decoding leaves space for at least four of each, and small extents have one.
@@ -256,6 +260,7 @@ impl State {
             filters,
             value_counts,
             block_directories,
+            passes,
             used: AtomicU32::new(seconds()),
         })
     }

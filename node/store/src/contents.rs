@@ -1,5 +1,7 @@
 //! Finds the extents and the unsealed batches of a segment that a reader of a time range needs.
 
+use std::collections::BTreeMap;
+
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
@@ -11,22 +13,36 @@ use crate::error::ReadError;
 use crate::held::Held;
 use crate::keys::{Family, extent_key};
 use crate::known_extents::{Extents, KnownTail};
+use crate::partial::Sliced;
 use crate::window_index::{Cover, Covered};
 
 /// A sealed segment of which a reader needs only some extents.
 pub(crate) struct Narrowed {
     pub(crate) held: SeqSet,
-    pub(crate) needed: Vec<ExtentId>,
+    /// Each with its needed slices, if these are enough.
+    pub(crate) needed: Vec<(ExtentId, Option<Sliced>)>,
 }
 
 impl Narrowed {
     /// Returns the segments of an index that have an extent which is not `needed`.
-    pub(crate) fn of(cover: &Cover, mut needed: &[bool]) -> Vec<(SegmentId, Self)> {
+    pub(crate) fn of(cover: &Cover, needed: &[bool]) -> Vec<(SegmentId, Self)> {
+        Self::with_slices(cover, needed, BTreeMap::new())
+    }
+
+    /// Like [`Narrowed::of`], and also returns the segments with an extent whose index is in `sliced`.
+    pub(crate) fn with_slices(
+        cover: &Cover,
+        needed: &[bool],
+        mut sliced: BTreeMap<usize, Sliced>,
+    ) -> Vec<(SegmentId, Self)> {
+        let mut own = 0..0;
         let narrow = |extents: &[Covered]| {
-            let needed = needed.split_off(..extents.len()).filter(|needed| needed.contains(&false))?;
+            own = own.end..own.end + extents.len();
+            own.clone().find(|at| !needed[*at] || sliced.contains_key(at))?;
             let ids = extents.iter().map(|extent| cover.id(extent));
             let held = ids.clone().fold(SeqSet::new(), |held, id| held.union(&id.seqs()));
-            let needed = ids.zip(needed).filter_map(|(id, is_needed)| is_needed.then_some(id)).collect();
+            let needed = ids.zip(own.clone()).filter(|(_, at)| needed[*at]);
+            let needed = needed.map(|(id, at)| (id, sliced.remove(&at))).collect();
             Some((cover.id(&extents[0]).segment, Self { held, needed }))
         };
         cover.extents.chunk_by(|one, other| one.segment == other.segment).filter_map(narrow).collect()
@@ -37,7 +53,11 @@ impl View<'_> {
     /// Returns the contents of a segment with only the needed headers.
     pub(crate) fn narrowed_contents(&self, narrowed: &Narrowed, range: &TimeRange) -> Result<Contents, ReadError> {
         let mut contents = Contents { held: narrowed.held.clone(), ..Contents::default() };
-        for id in &narrowed.needed {
+        for (id, sliced) in &narrowed.needed {
+            if let Some(partial) = sliced.as_ref().and_then(|sliced| self.partial_header(*id, sliced)) {
+                contents.headers.push(partial);
+                continue;
+            }
             let value = self.value(Family::Extents, &extent_key(id))?.ok_or(ReadError::Damaged);
             match value.and_then(|value| self.db.catalog.find(*id, &value, range)) {
                 Ok(found) => contents.headers.extend(found.within(range)),

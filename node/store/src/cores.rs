@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
@@ -49,6 +49,23 @@ pub fn on_core<T>(work: impl FnOnce() -> T) -> T {
 /// Runs `wait`, which needs no core. Other threads can have that of the calling thread in the meantime.
 pub(crate) fn without_core<T>(wait: impl FnOnce() -> T) -> T {
     if has_core() { TURNS.pause(count(), wait) } else { wait() }
+}
+
+/// Runs a read. If it takes longer than one from memory, adds its time to [`time_on_disk`].
+pub(crate) fn reading<T>(read: impl FnOnce() -> T) -> T {
+    let (began, result) = (Instant::now(), read());
+    ON_DISK.set(ON_DISK.get() + Some(began.elapsed()).filter(|time| *time > CACHED_READ_MAX).unwrap_or_default());
+    result
+}
+
+/// Returns how long the calling thread has waited for the disk.
+pub(crate) fn time_on_disk() -> Duration {
+    ON_DISK.get()
+}
+
+/// Lets the threads that wait for a core go first, so that searches and seals need not wait for the end of long work.
+pub(crate) fn take_turns() {
+    without_core(|| ());
 }
 
 /// Returns the number of cores for searches and sealing.
@@ -134,6 +151,8 @@ fn cores_of_host() -> Option<usize> {
     Some(mask.chars().filter_map(|digit| digit.to_digit(16)).map(|bits| bits.count_ones() as usize).sum())
 }
 
+/// Ten times the time in which a piece of a block is read from the page cache.
+const CACHED_READ_MAX: Duration = Duration::from_micros(150);
 static CORES: AtomicUsize = AtomicUsize::new(0);
 static NICE: AtomicU8 = AtomicU8::new(0);
 static TURNS: Turns = Turns::new();
@@ -141,6 +160,7 @@ static AVAILABLE: LazyLock<usize> = LazyLock::new(|| thread::available_paralleli
 static OF_HOST: LazyLock<usize> = LazyLock::new(|| cores_of_host().unwrap_or(*AVAILABLE));
 
 thread_local! {
+    static ON_DISK: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     static HAS_CORE: Cell<bool> = const { Cell::new(false) };
     static LOWERS_AT: Cell<Option<Instant>> = const { Cell::new(None) };
 }

@@ -14,7 +14,7 @@ use crate::error::{ReadError, SealError, WriteError};
 use crate::extent::pieces;
 use crate::held::Held;
 use crate::keys::{Family, batch_key, extent_key};
-use crate::seal::Change;
+use crate::seal::{Change, Expected};
 use crate::store::Store;
 
 /// Which data to damage.
@@ -75,7 +75,7 @@ pub fn copy_back(store: &Store, segment: &SegmentId, hours: u32) -> Result<(), S
                 spans.for_each(|span| (span.first, span.last) = (span.first - nanos, span.last - nanos));
             }
         });
-        Change { id: sealed.header.id, entries, is_held: false }.write(db, &sealed)?;
+        Change { id: sealed.header.id, entries, expected: Expected::Anything }.write(db, &sealed)?;
     }
     Ok(())
 }

@@ -20,6 +20,7 @@ use rocksdb::{
 };
 
 use crate::catalog::Catalog;
+use crate::cores;
 use crate::directory::{CURRENT, DAMAGED, DATABASE, mark};
 use crate::disk::DiskGauge;
 use crate::error::{ReadError, WriteError, is_damage};
@@ -28,13 +29,14 @@ use crate::footprints::Summaries;
 use crate::foreign::Foreign;
 use crate::format::Format;
 use crate::keys::{
-    Contents, EXTENT_KEY_BYTES, Family, IndexPage, LedgerKey, Pack, Place, extent_key, in_pack, index_bounds,
-    index_key, summary_key,
+    Contents, EXTENT_KEY_BYTES, Family, IndexPage, LedgerKey, Pack, Place, cover_key, extent_key, in_pack,
+    index_bounds, index_key, summary_key,
 };
 use crate::known_extents::{Change, KnownExtents};
 use crate::old;
 use crate::options::WRITE_BUFFERS;
 use crate::readers::Readers;
+use crate::scattered::Scattered;
 use crate::settings::{BLOCK_BYTES_MAX, Settings};
 use crate::stats::{Counters, Stats};
 use crate::tail_cache::TailCache;
@@ -60,6 +62,7 @@ pub(crate) struct Db {
     pub(crate) tail_times: TailTimes,
     pub(crate) unsummarized: Mutex<Unsummarized>,
     pub(crate) unindexed: Mutex<Unindexed>,
+    pub(crate) scattered: Mutex<Scattered>,
     /// Locked while window indexes are built.
     pub(crate) indexing: Mutex<()>,
     pub(crate) disk: DiskGauge,
@@ -237,6 +240,7 @@ impl Db {
             if sources.map_or(true, |ids| ids.is_some_and(|ids| has_any(&ids))) {
                 let (start, end) = index_bounds(same[0].window);
                 batch.delete_range_cf(family, start, end);
+                batch.delete_cf(self.family(Family::Settings), cover_key(same[0].window));
                 unindexed.note(same[0].window);
             }
         }
@@ -362,7 +366,9 @@ impl Db {
         let memtable =
             |family| self.rocks.property_int_value_cf(self.family(family), "rocksdb.cur-size-all-mem-tables");
         let counters = &self.counters;
+        let uncoalesced_segments = self.scattered.lock().marks.len() as u64;
         Stats {
+            uncoalesced_segments,
             batches: read(&counters.batches),
             raw_bytes: read(&counters.raw_bytes),
             tail_bytes: read(&counters.tail_bytes),
@@ -446,7 +452,7 @@ impl<'a> View<'a> {
     /// Returns one value, or `None` if the key does not exist.
     pub(crate) fn value(&self, family: Family, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, ReadError> {
         let Some(snapshot) = self.snapshot() else { return Ok(None) };
-        let read = snapshot.get_pinned_cf_opt(self.db.family(family), key, value_options(family));
+        let read = cores::reading(|| snapshot.get_pinned_cf_opt(self.db.family(family), key, value_options(family)));
         read.map_err(|error| self.db.read_failed(family, error))
     }
 

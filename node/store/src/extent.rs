@@ -7,18 +7,20 @@ use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::ExtentId;
 
 use crate::batch::check_streams;
-use crate::block::BlockRows;
 use crate::columns::{ColumnError, Decoder, Encoder};
+use crate::cores;
 use crate::error::{ReadError, SealError};
 use crate::header::{BlockEntry, Header, IndexSize, Outline, Part, TenantStreams};
 use crate::keys::{Home, Place};
 use crate::notes;
 use crate::old;
+use crate::opened::Opened;
 use crate::row_order::RowOrder;
 use crate::searchable;
 use crate::sections::{Sections, Tag};
 use crate::settings::Compression;
-use crate::sort_rows::{Row, SortedRows, TenantRows};
+use crate::slices;
+use crate::sort_rows::{Row, SortedRows, TenantRows, service_of};
 use crate::spans::spans_of;
 use crate::twins;
 use crate::value_counts::ValueCounts;
@@ -76,10 +78,17 @@ impl Sealed {
                 filters.extend_from_slice(&filter);
                 entries.push(BlockEntry { part: Part::of(&block), ..entry });
                 blocks.push(Bytes::from(block));
+                if blocks.len() > WIDE_BLOCKS {
+                    cores::take_turns();
+                }
             }
         }
         let mut sections = Sections::default();
-        if let Some(index) = searchable.into_index() {
+        let tenants = Vec::from_iter(sorted.tenants.iter().map(streams_of));
+        if let Some(mut index) = searchable.into_index() {
+            if sorted.tenants.iter().any(|rows| is_wide(rows, format.block_bytes())) {
+                sections.insert(Tag::Slices, slices::encode(id, (&tenants, &entries), encoder, &mut index.bytes)?);
+            }
             sections.insert(Tag::Index, IndexSize::encode(&index));
             filters = index.bytes;
         }
@@ -97,7 +106,7 @@ impl Sealed {
             filters: filters.as_ref().map(|filters| Part::of(filters)),
             batch_ids: filters.is_some().then(|| hash_of_ids(ledger)),
             sizes: ledger.iter().map(|entry| entry.size_bytes).collect(),
-            tenants: sorted.tenants.iter().map(streams_of).collect(),
+            tenants,
             blocks: entries,
             sections,
         };
@@ -170,12 +179,11 @@ impl Sealed {
         travel_bytes(self.stored_header.len(), &self.header)
     }
 
-    /// Decompresses all parts.
+    /// Decodes the row order.
     pub(crate) fn open(self) -> Result<Opened, ColumnError> {
         let decoder = &mut Decoder::new()?;
         let row_order = RowOrder::decode(&self.row_order, &self.header, decoder)?;
-        let expand = |(entry, block): (&BlockEntry, &Bytes)| decode_block(block, entry, &self.header).map(Some);
-        let blocks = self.header.blocks.iter().zip(&self.blocks).map(expand).collect::<Result<_, _>>()?;
+        let blocks = self.blocks.into_iter().map(Some).collect();
         Ok(Opened { header: self.header, row_order: Some(row_order), blocks })
     }
 }
@@ -204,32 +212,6 @@ pub(crate) fn split(bytes: &Bytes) -> Result<(Bytes, Bytes), ColumnError> {
     }
     let (header, _) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or(ColumnError::Length)?;
     Ok((bytes.slice(5..5 + header.len()), bytes.slice(5 + header.len()..)))
-}
-
-/// A decompressed extent. Parts that could not be read are `None`.
-pub(crate) struct Opened {
-    pub(crate) header: Header,
-    pub(crate) row_order: Option<RowOrder>,
-    pub(crate) blocks: Vec<Option<BlockRows>>,
-}
-
-impl Opened {
-    /// Rebuilds the batches that `wanted` selects by sequence number, and passes them to `sink` in order. Passes `None`
-    /// for a batch that cannot be rebuilt.
-    pub(crate) fn rebuild(
-        &self,
-        wanted: &dyn Fn(u32) -> bool,
-        sink: &mut dyn FnMut(u32, Option<Vec<u8>>),
-    ) -> Result<(), ColumnError> {
-        let from = self.header.id.from;
-        let seq = |place: usize| from + u32::try_from(place).expect("places are seqs");
-        let Some(row_order) = &self.row_order else {
-            (from..self.header.id.to).filter(|seq| wanted(*seq)).for_each(|seq| sink(seq, None));
-            return Ok(());
-        };
-        let wanted = |place| wanted(seq(place));
-        row_order.rebuild(&self.header, &self.blocks, &wanted, &mut |place, batch| sink(seq(place), batch))
-    }
 }
 
 /// The header of an extent in the database, and where the row order and the blocks are stored.
@@ -356,11 +338,6 @@ pub(crate) fn pieces<'a>(
     (part * layout.pieces_max..).zip(empty.into_iter().chain(bytes.chunks(layout.piece_bytes)))
 }
 
-/// Decodes all rows of a block of any format.
-pub(crate) fn decode_block(bytes: &[u8], entry: &BlockEntry, header: &Header) -> Result<BlockRows, ColumnError> {
-    if header.is_searchable() { searchable::decode(bytes, entry) } else { old::block::decode(bytes, entry.row_count()) }
-}
-
 /// Returns a decoder for columns.
 pub(crate) fn decoder() -> Result<Decoder, ReadError> {
     // This can fail only because zstd cannot allocate memory.
@@ -376,38 +353,37 @@ pub(crate) fn hash_of_ids(ledger: &[LedgerEntry]) -> [u8; 32] {
 /// Cuts the sorted rows of a tenant into blocks. Adds a small rest to the last block, because each block costs a query time.
 fn cuts(rows: &TenantRows<'_>, block_bytes: usize) -> Vec<std::ops::Range<usize>> {
     let (mut cuts, mut start, mut bytes) = (Vec::new(), 0, 0);
-    for (at, place) in rows.order.iter().enumerate() {
-        let row = &rows.rows[*place as usize];
-        bytes += row.line.len() + row.metadata.len() + ROW_BYTES;
-        if bytes >= block_bytes {
+    let bytes_min = if is_wide(rows, block_bytes) { block_bytes / SERVICE_PARTS } else { block_bytes };
+    let service = |row: &Row<'_>| service_of(rows.streams[row.stream as usize]);
+    let mut sorted = rows.order.iter().map(|place| &rows.rows[*place as usize]).enumerate().peekable();
+    while let Some((at, row)) = sorted.next() {
+        bytes += row_bytes(row);
+        let is_other = |(_, next): &(usize, &Row<'_>)| next.stream != row.stream && service(next) != service(row);
+        if bytes >= block_bytes || bytes >= bytes_min && sorted.peek().is_some_and(is_other) {
             cuts.push(start..at + 1);
             (start, bytes) = (at + 1, 0);
         }
     }
     match cuts.last_mut() {
-        Some(last) if bytes <= block_bytes / 2 => last.end = rows.order.len(),
+        Some(last) if bytes <= bytes_min / 2 => last.end = rows.order.len(),
         Some(_) | None => cuts.extend((start < rows.order.len()).then_some(start..rows.order.len())),
     }
     cuts
 }
 
+/// Whether a tenant has many streams, and more rows than a tail is sealed with. Most scans then need few of its blocks.
+fn is_wide(rows: &TenantRows<'_>, block_bytes: usize) -> bool {
+    rows.streams.len() >= WIDE_STREAMS_MIN && rows.rows.iter().map(row_bytes).sum::<usize>() > WIDE_BLOCKS * block_bytes
+}
+
+fn row_bytes(row: &Row<'_>) -> usize {
+    row.line.len() + row.metadata.len() + ROW_BYTES
+}
+
 /// Describes the rows of a block, before it is encoded.
 fn entry_of(tenant: u32, rows: &[Row<'_>]) -> BlockEntry {
-    let mut entry = BlockEntry {
-        part: Part::of(&[]),
-        lines_bytes: 0,
-        tenant,
-        first: i64::MAX,
-        last: i64::MIN,
-        first_stream: rows.first().map_or(0, |row| row.stream),
-        stream_rows: Vec::new(),
-        filter_bytes: 0,
-        spans: None,
-        repeated: Vec::new(),
-        has_identical_repeats: false,
-        tally: None,
-        sections: Sections::default(),
-    };
+    let first_stream = rows.first().map_or(0, |row| row.stream);
+    let mut entry = BlockEntry { tenant, first: i64::MAX, last: i64::MIN, first_stream, ..BlockEntry::default() };
     for row in rows {
         entry.first = entry.first.min(row.timestamp);
         entry.last = entry.last.max(row.timestamp);
@@ -446,6 +422,12 @@ pub(crate) const HEADER_AT: usize = 1 + 1 + 8;
 /// Bytes counted for each row in addition to its line and metadata, so that the number of empty lines in a block is
 /// limited, too.
 const ROW_BYTES: usize = 16;
+
+/// The limits of [`is_wide`]: streams, and the size in full blocks.
+const WIDE_STREAMS_MIN: usize = 128;
+const WIDE_BLOCKS: usize = 4;
+/// A block of a wide tenant ends with a service once it has one of this many parts of its full size.
+const SERVICE_PARTS: usize = 4;
 
 /// An extent gets value counts if it has a row for this many bytes of a full block, so by default 1,024 rows. With fewer, they
 /// would take a twentieth of its space, and its columns are read almost as fast.

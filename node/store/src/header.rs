@@ -43,21 +43,21 @@ pub(crate) struct Header {
 }
 
 /// A part of an extent: its row order, a block, or the filters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Part {
     pub(crate) stored_bytes: u32,
     pub(crate) hash: [u8; 32],
 }
 
 /// The streams of one tenant, sorted by their service and then by their encoded labels.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TenantStreams {
     pub(crate) tenant: String,
     pub(crate) streams: Vec<Bytes>,
 }
 
 /// The contents of one block.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BlockEntry {
     pub(crate) part: Part,
     /// Total size of the uncompressed lines in bytes.
@@ -290,6 +290,11 @@ impl Header {
     /// Whether the blocks have the format of `logmesh-blocks`.
     pub(crate) fn is_searchable(&self) -> bool {
         self.filters.is_some()
+    }
+
+    /// Whether this is a [partial](crate::partial) header.
+    pub(crate) fn is_partial(&self) -> bool {
+        self.row_order.stored_bytes == 0
     }
 
     /// Returns the size of the index, or of all filters. The value counts begin at this offset of their part.

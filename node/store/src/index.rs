@@ -67,7 +67,8 @@ impl Indexed for IndexReader<'_> {
         };
         let (kind, is_foreign) = (if set == ID_SET { Kept::Ids } else { Kept::Other }, self.view.foreign().is_some());
         // An id needs one page of a large set. A text needs many pages of a small set, and each request to an object is slow.
-        let is_worth_keeping = || self.listed.index.head.get().is_some() && catalog.would_keep(kind, whole.len());
+        let is_shared = !self.listed.filed.header.is_partial() && self.listed.index.head.get().is_some();
+        let is_worth_keeping = || is_shared && catalog.would_keep(kind, whole.len());
         if kept.get().is_none() && if is_foreign { set != ID_SET } else { is_worth_keeping() } {
             catalog.keep(kind, kept, &self.stored(whole.clone())?);
         }
@@ -88,7 +89,7 @@ pub(crate) struct DetachedIndex<'a> {
     /// The blocks of the scan's tenant.
     pub(crate) blocks: Vec<usize>,
     part: StoredPart<'a>,
-    has_label: &'a dyn Fn(&str) -> bool,
+    has_label: &'a HasLabel<'a>,
 }
 
 impl<'a> DetachedIndex<'a> {
@@ -104,12 +105,11 @@ impl<'a> DetachedIndex<'a> {
         Some(out)
     }
 
-    /// `has_label` tells whether a stream of the tenant may have a label with a name.
     pub(crate) fn decode(
         view: &'a View<'a>,
         (id, tenant): (ExtentId, &str),
         mut bytes: &[u8],
-        has_label: &'a dyn Fn(&str) -> bool,
+        has_label: &'a HasLabel<'a>,
     ) -> Option<Self> {
         let input = &mut bytes;
         let place = place_of(id, take_bytes(input).ok()?)?;
@@ -125,7 +125,7 @@ impl Indexed for DetachedIndex<'_> {
         self.part.read(range).ok()
     }
 
-    fn has_label(&self, _block: usize, name: &str, _value: Option<&str>) -> bool {
-        (self.has_label)(name)
+    fn has_label(&self, block: usize, name: &str, value: Option<&str>) -> bool {
+        (self.has_label)(block, name, value)
     }
 }

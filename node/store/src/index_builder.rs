@@ -18,8 +18,10 @@ use crate::db::View;
 use crate::extent::Filed;
 use crate::index::DetachedIndex;
 use crate::keys::IndexPage;
+use crate::partial::Sliced;
 use crate::pieces::StoredPart;
 use crate::searchable;
+use crate::sort_rows::stream_order;
 use crate::spans::Span;
 use crate::summaries::RecoveredSegment;
 use crate::tally::{Tally, slot_of};
@@ -27,15 +29,18 @@ use crate::window_index::{
     Bin, Bins, Cover, Covered, Halves, Names, PAGE_ITEMS, Stream, VERSION, halves, label_hash, postings_pages,
 };
 
-/// Returns the stored pages of an index of as many of these segments as fit into its memory. Returns no pages if the window
-/// has few streams, and `None` if a header cannot be read.
-pub(crate) fn build(
-    view: &View<'_>,
-    window: Window,
-    mut segments: &[RecoveredSegment],
-) -> Option<Vec<(IndexPage, Vec<u8>)>> {
+/// The stored form of an index.
+#[derive(Default)]
+pub(crate) struct Built {
+    /// `None` if the window has few streams.
+    pub(crate) cover: Option<Vec<u8>>,
+    pub(crate) pages: Vec<(IndexPage, Vec<u8>)>,
+}
+
+/// Returns an index of as many of these segments as fit into its memory, or `None` if a header cannot be read.
+pub(crate) fn build(view: &View<'_>, window: Window, mut segments: &[RecoveredSegment]) -> Option<Built> {
     if !has_many_streams(view, segments)? {
-        return Some(Vec::new());
+        return Some(Built::default());
     }
     let builder = loop {
         let mut builder =
@@ -45,15 +50,16 @@ pub(crate) fn build(
             whole => segments = &segments[..whole],
         }
     };
-    let mut pages = Pages { encoder: Encoder::new().ok()?, stored: Vec::new() };
+    let mut pages = Pages { encoder: Encoder::new().ok()?, stored: Vec::new(), labels: Vec::new() };
     let Builder { mut cover, heads, tenants, .. } = builder;
     for (at, (name, tenant)) in (0..).zip(tenants) {
         cover.tenants.push((name, tenant.streams.len() as u32));
         tenant.finish(at, &mut pages)?;
     }
     pages.add_list(IndexPage::Heads, &heads, |head, out| put_bytes(out, head))?;
-    pages.add(IndexPage::Cover, &codec::encode(VERSION, &cover))?;
-    Some(pages.stored)
+    pages.labels.sort_unstable();
+    pages.labels.dedup();
+    Some(Built { cover: Some(cover.encode(&pages.labels)), pages: pages.stored })
 }
 
 fn has_many_streams(view: &View<'_>, segments: &[RecoveredSegment]) -> Option<bool> {
@@ -89,6 +95,7 @@ struct Tenant {
     numbers: HashMap<Vec<u8>, usize, RandomState>,
     streams: Vec<Growing>,
     bins: Bins,
+    sliced: Vec<(usize, Sliced)>,
     other_names: BTreeSet<String>,
     rows: u64,
     lines_bytes: u64,
@@ -121,8 +128,7 @@ impl Builder<'_> {
                 }
                 rows += blocks.iter().map(|block| block.row_count() as u64).sum::<u64>();
                 bytes += self.add_extent(&filed);
-                // Searches and seals must not wait for the whole window.
-                cores::without_core(|| ());
+                cores::take_turns();
                 if bytes > self.view.db.settings.index_bytes_max || rows > ROWS_MAX {
                     return Some(at);
                 }
@@ -142,6 +148,8 @@ impl Builder<'_> {
         for (at, listed) in (0..).zip(&header.tenants) {
             let (tenant, mut cells) = (self.tenants.entry(listed.tenant.clone()).or_default(), Vec::new());
             let numbers = Vec::from_iter(listed.streams.iter().map(|labels| tenant.number(labels, &mut bytes)));
+            let sliced = Sliced::of(filed, at, &numbers).inspect(|sliced| bytes += sliced.size_bytes());
+            tenant.sliced.extend(sliced.map(|sliced| (extent as usize, sliced)));
             let blocks = header.blocks.iter().enumerate().filter(|(_, block)| block.tenant == at);
             tenant.bins.blocks.push((extent, blocks.clone().count() as u32));
             for (place, block) in blocks {
@@ -235,10 +243,14 @@ impl Tenant {
         bytes
     }
 
-    /// Numbers the streams in the order of their labels, so that those of a service share pages.
+    /// Numbers the streams in the order of extents, so that those of a service share pages, and those of a block are a range.
     fn finish(mut self, tenant: u32, pages: &mut Pages) -> Option<()> {
         let mut streams = Vec::from_iter(self.numbers.iter().map(|(labels, at)| (&labels[..], &self.streams[*at])));
-        streams.sort_unstable_by_key(|(labels, _)| *labels);
+        streams.sort_by_cached_key(|(labels, _)| stream_order(labels));
+        let mut ranks = vec![0; streams.len()];
+        (0..).zip(&streams).for_each(|(rank, (labels, _))| ranks[self.numbers[*labels]] = rank);
+        self.sliced.iter_mut().for_each(|(_, sliced)| sliced.renumber(&ranks));
+        pages.add(IndexPage::Slices(tenant), &codec::encode(VERSION, &self.sliced))?;
         let (mut postings, mut names) = (Vec::new(), Names::new());
         for (number, (labels, stream)) in (0_u32..).zip(&streams) {
             for (name, value) in Labels::from_bytes(labels).ok()?.iter() {
@@ -249,6 +261,7 @@ impl Tenant {
                 values.take_if(|values| values.len() > VALUES_MAX);
             }
         }
+        pages.labels.extend(postings.iter().map(|(hash, _)| hash));
         for (at, page) in (0..).zip(encode_postings(postings, postings_pages(streams.len() as u32))) {
             pages.add(IndexPage::Postings(tenant, at), &page)?;
         }
@@ -306,6 +319,8 @@ impl Growing {
 struct Pages {
     encoder: Encoder,
     stored: Vec<(IndexPage, Vec<u8>)>,
+    /// The hashes in their postings.
+    labels: Vec<u32>,
 }
 
 impl Pages {

@@ -9,8 +9,8 @@ use rocksdb::WriteBatch;
 use crate::cores;
 use crate::db::{Db, View};
 use crate::error::{ReadError, WriteError};
-use crate::index_builder::build;
-use crate::keys::{Family, IndexPage, index_bounds, index_key};
+use crate::index_builder::{Built, build};
+use crate::keys::{COVERS, Family, IndexPage, cover_key, index_bounds, index_key};
 use crate::summaries::RecoveredSegment;
 use crate::window_index::VERSION;
 
@@ -56,29 +56,32 @@ impl Db {
         }
         let known = view.index_sources(window)?;
         let new: u64 = segments.iter().filter(|found| known.binary_search(&found.segment).is_err()).map(bytes).sum();
-        if new == 0 && view.value(Family::Extents, &index_key(window, IndexPage::Cover))?.is_none() {
+        if new == 0 && view.value(Family::Settings, &cover_key(window))?.is_none() {
             self.unindexed.lock().present.remove(&window);
         }
         if new == 0 || !is_quiet && new < all / GROWTH_PARTS {
             return Ok(new == 0);
         }
-        let Some(pages) = cores::at_low_priority(|| build(&view, window, &segments)) else {
+        let Some(built) = cores::at_low_priority(|| build(&view, window, &segments)) else {
             // Scans and the scrub report an unreadable header. Its repair ends the pause.
             self.unindexed.lock().waiting.insert(window, Some(Instant::now() + RETRY_AFTER));
             return Ok(false);
         };
         drop(view);
-        self.write_index(window, pages)
+        self.write_index(window, built)
     }
 
     /// Replaces the index of a window. Returns false if one of its segments has changed since the build began.
-    pub(crate) fn write_index(&self, window: Window, pages: Vec<(IndexPage, Vec<u8>)>) -> Result<bool, WriteError> {
+    pub(crate) fn write_index(&self, window: Window, Built { cover, pages }: Built) -> Result<bool, WriteError> {
         let (family, (start, end), mut batch) =
             (self.family(Family::Extents), index_bounds(window), WriteBatch::default());
         if self.view().has_keys(Family::Extents, &index_bounds(window)) {
             batch.delete_range_cf(family, start, end);
         }
-        let has_pages = !pages.is_empty();
+        match &cover {
+            Some(cover) => batch.put_cf(self.family(Family::Settings), cover_key(window), cover),
+            None => batch.delete_cf(self.family(Family::Settings), cover_key(window)),
+        }
         pages.into_iter().for_each(|(page, stored)| batch.put_cf(family, index_key(window, page), stored));
         let _changing = self.changing.lock();
         let Some(segments) = self.unindexed.lock().building.take() else { return Ok(false) };
@@ -86,7 +89,7 @@ impl Db {
         batch.put_cf(family, index_key(window, IndexPage::Sources), sources);
         self.write(batch)?;
         let present = &mut self.unindexed.lock().present;
-        _ = if has_pages { present.insert(window) } else { present.remove(&window) };
+        _ = if cover.is_some() { present.insert(window) } else { present.remove(&window) };
         Ok(true)
     }
 
@@ -99,6 +102,7 @@ impl Db {
             batch.delete_range_cf(self.family(Family::Extents), start, end);
             next = (window.0 + 1).to_be_bytes().to_vec();
         }
+        batch.delete_range_cf(self.family(Family::Settings), COVERS.start, COVERS.end);
         self.write(batch)
     }
 }

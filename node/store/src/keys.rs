@@ -70,12 +70,22 @@ pub(crate) fn summary_key(segment: &SegmentId) -> Vec<u8> {
     [SUMMARIES.start, &segment.to_bytes()].concat()
 }
 
+/// Returns the key of a segment's mark for [coalescing](crate::coalesce) in [`Family::Settings`].
+pub(crate) fn scattered_key(segment: &SegmentId) -> Vec<u8> {
+    [SCATTERED.start, &segment.to_bytes()].concat()
+}
+
+/// Returns the key of the cover of a window's index in [`Family::Settings`]. Those of all windows are neighbours.
+pub(crate) fn cover_key(window: Window) -> Vec<u8> {
+    [COVERS.start, &window.0.to_be_bytes()].concat()
+}
+
 /// A page of a window index. The numbers are those of a tenant, and of a page in a list.
 #[derive(Clone, Copy)]
 pub(crate) enum IndexPage {
     /// The ids of the segments for which the index was built, and then its version. They can be more than it covers.
     Sources,
-    Cover,
+    Slices(u32),
     Names(u32),
     Postings(u32, u32),
     Bins(u32),
@@ -88,7 +98,7 @@ pub(crate) enum IndexPage {
 pub(crate) fn index_key(window: Window, page: IndexPage) -> Vec<u8> {
     let (kind, tenant, number) = match page {
         IndexPage::Sources => (0, 0, 0),
-        IndexPage::Cover => (1, 0, 0),
+        IndexPage::Slices(tenant) => (1, tenant, 0),
         IndexPage::Names(tenant) => (2, tenant, 0),
         IndexPage::Postings(tenant, number) => (3, tenant, number),
         IndexPage::Bins(tenant) => (4, tenant, 0),
@@ -297,6 +307,8 @@ impl LedgerKey {
 
 /// The keys of all summaries. The first key exists if every segment has one.
 pub(crate) const SUMMARIES: std::ops::Range<&[u8]> = b"summary/".as_slice()..b"summary0".as_slice();
+pub(crate) const SCATTERED: std::ops::Range<&[u8]> = b"scattered/".as_slice()..b"scattered0".as_slice();
+pub(crate) const COVERS: std::ops::Range<&[u8]> = b"cover/".as_slice()..b"cover0".as_slice();
 pub(crate) const BATCH_KEY_BYTES: usize = SegmentId::BYTES + 4;
 pub(crate) const EXTENT_KEY_BYTES: usize = SegmentId::BYTES + 8;
 pub(crate) const PACK_KEY_BYTES: usize = 4 + 4 + 8;

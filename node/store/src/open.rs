@@ -98,6 +98,7 @@ fn open_database(
         tail_times: Default::default(),
         unsummarized: Mutex::default(),
         unindexed: Mutex::default(),
+        scattered: Mutex::default(),
         indexing: Mutex::new(()),
         counters: Counters::default(),
         changing: Mutex::new(()),

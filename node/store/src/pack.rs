@@ -10,6 +10,7 @@ use logmesh_base::segment::{Class, Window};
 
 use crate::db::{BlockFile, Db, Packing};
 use crate::error::WriteError;
+use crate::keys::Contents;
 
 impl Db {
     /// Merges the small files of each window in which enough of them have collected, after freeing the space of dropped
@@ -51,6 +52,9 @@ impl Db {
         let bytes_min = self.settings.extent_file_bytes_min as u64;
         windows.retain(|_, extents| extents.iter().map(|(_, bytes)| bytes).sum::<u64>() >= bytes_min);
         for (file @ (contents, bytes), class) in packing.files.values() {
+            if matches!(contents, Contents::Extent(place) if self.scattered.lock().is_next(&place.id.segment)) {
+                continue;
+            }
             // A file that was merged stays until its readers end.
             if *bytes < self.settings.pack_bytes / 2 && !self.readers.is_retired(contents.number()) {
                 windows.entry((contents.window(), *class)).or_default().push(*file);

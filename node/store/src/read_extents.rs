@@ -12,8 +12,9 @@ use logmesh_blocks::Storage;
 use crate::catalog::{Kept, Listed};
 use crate::db::View;
 use crate::error::ReadError;
-use crate::extent::{Filed, Opened, Sealed, begin, decode_block, decoder, travel_bytes};
+use crate::extent::{Filed, Sealed, begin, decoder, travel_bytes};
 use crate::keys::{Family, LedgerKey, extent_key, segment_bounds};
+use crate::opened::Opened;
 use crate::pieces::StoredPart;
 use crate::row_order::RowOrder;
 use crate::value_counts::ValueCounts;
@@ -70,7 +71,8 @@ impl View<'_> {
         if let Some(raw) = listed.value_counts.get() {
             return Some(ValueCounts(raw.clone()));
         }
-        let header = &listed.filed.header;
+        // Those of all blocks take longer to expand than a few blocks to read.
+        let header = Some(&listed.filed.header).filter(|header| !header.is_partial())?;
         let part = StoredPart::new(self, &listed.filed, header.blocks.len() + 1);
         let raw = ValueCounts::expand(&part.read(header.filter_bytes()..header.filters?.stored_bytes as usize).ok()?)?;
         self.catalog().keep(Kept::Other, &listed.value_counts, &raw);
@@ -140,15 +142,12 @@ impl View<'_> {
         Ok(lost.into_inner())
     }
 
-    /// Decompresses the undamaged parts of an extent.
+    /// Reads the undamaged parts of an extent.
     pub(crate) fn open(&self, filed: Filed) -> Result<Opened, ReadError> {
         let decoder = &mut decoder()?;
         let row_order = self.part(&filed, 0)?.and_then(|bytes| RowOrder::decode(&bytes, &filed.header, decoder).ok());
-        let mut blocks = Vec::with_capacity(filed.header.blocks.len());
-        for (at, entry) in (1..).zip(&filed.header.blocks) {
-            let bytes = self.part(&filed, at)?;
-            blocks.push(bytes.and_then(|bytes| decode_block(&bytes, entry, &filed.header).ok()));
-        }
+        let blocks = (1..=filed.header.blocks.len()).map(|at| Ok(self.part(&filed, at)?.map(Bytes::from)));
+        let blocks = blocks.collect::<Result<_, ReadError>>()?;
         Ok(Opened { header: filed.header, row_order, blocks })
     }
 }

@@ -9,7 +9,7 @@ use crate::db::{Db, View};
 use crate::directory::DATABASE;
 use crate::error::ReadError;
 use crate::held::Held;
-use crate::keys::Family;
+use crate::keys::{Family, SCATTERED};
 use crate::summaries::RecoveredSegment;
 use crate::unindexed::Unindexed;
 use crate::unsummarized::{List, Unsummarized};
@@ -36,6 +36,10 @@ pub(crate) fn recover(db: &Db) -> Result<Vec<RecoveredSegment>, ReadError> {
     *db.unsummarized.lock() = Unsummarized::recovered(list, unsummarized);
     let windows = segments.iter().filter(|found| found.summary.is_some()).map(|found| found.segment.window);
     *db.unindexed.lock() = Unindexed::recovered(windows.collect());
+    for item in view.range(Family::Settings, SCATTERED.start, SCATTERED.end) {
+        let segment = item?.0.last_chunk().map(SegmentId::from_bytes);
+        db.scattered.lock().marks.extend(segment.map(|segment| (segment, 0)));
+    }
     segments.retain(|found| !found.held.is_empty());
     Ok(segments)
 }

@@ -91,6 +91,8 @@ pub struct ScanRequest<'a> {
     /// Whether to skip blocks whose index excludes the tests or the condition. All streams of a block share its index, so
     /// [`ScanOutcome::bytes_scanned`] then also depends on the text of streams that do not match.
     pub uses_filters: bool,
+    /// Whether to consult the indexes of windows. For a single extent, that costs more than its header.
+    pub uses_window_indexes: bool,
     /// Whether to return the newest blocks first.
     pub newest_first: bool,
     /// Which text of the lines to return. Reading less saves time.
@@ -130,6 +132,7 @@ impl<'a> ScanRequest<'a> {
             tests: &[],
             condition: None,
             uses_filters: true,
+            uses_window_indexes: true,
             newest_first: false,
             lines: LineText::Lines,
             counting: None,
@@ -230,7 +233,9 @@ impl Scan<'_> {
         let Self { request, planner, unordered, findings, .. } = self;
         let (began, mut len, mut narrowed, mut times) = (Instant::now(), 0, BTreeMap::new(), BTreeMap::new());
         let windows = later.chunk_by(|one, other| one.window == other.window).inspect(|same| len += same.len());
-        let windows = Vec::from_iter(windows.filter(|same| planner.view.may_have_index(same[0].window)).take(count));
+        let is_indexed =
+            |same: &&[SegmentId]| request.uses_window_indexes && planner.view.may_have_index(same[0].window);
+        let windows = Vec::from_iter(windows.filter(is_indexed).take(count));
         let work = |same: &&[SegmentId]| {
             let mut found = narrower.narrow(same).unwrap_or_default();
             let rows = std::mem::take(&mut found.rows);

@@ -5,17 +5,19 @@
 use std::ops::Range;
 
 use logmesh_base::batch::id_of;
+use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
 use rocksdb::WriteBatch;
 
 use crate::cores;
-use crate::db::{Db, View};
+use crate::db::{Db, SETTING_VERSION, View};
 use crate::error::{ReadError, SealError};
-use crate::extent::{Extent, Sealed, encode_checked, place_of};
+use crate::extent::{Extent, Sealed, encode_checked, outline_of, place_of};
+use crate::header::Header;
 use crate::held::Held;
-use crate::keys::{Family, Home, Place, batch_key, extent_key};
+use crate::keys::{Contents, Family, Home, Place, batch_key, extent_key, scattered_key};
 use crate::ledger::encode_entries;
 use crate::notes;
 use crate::settings::EXTENT_RAW_BYTES_MAX;
@@ -93,7 +95,7 @@ impl Source {
             Priority::Low => cores::at_low_priority(work),
         }?;
         let described = sealed.describe().map_err(SealError::encoding)?;
-        Change { id, entries, is_held: true }.write(db, &sealed)?;
+        Change { id, entries, expected: Expected::Batches }.write(db, &sealed)?;
         Ok(described)
     }
 
@@ -123,9 +125,16 @@ pub(crate) struct Change {
     pub(crate) id: ExtentId,
     /// The new ledger entries. Batches that the store already has must have the same ids.
     pub(crate) entries: Vec<LedgerEntry>,
-    /// Whether to fail if the store no longer has all batches. Otherwise, a seal could restore a segment that was
-    /// dropped in the meantime.
-    pub(crate) is_held: bool,
+    pub(crate) expected: Expected,
+}
+
+/// The data that the store must still have in the range of a [`Change`].
+pub(crate) enum Expected {
+    Anything,
+    /// All batches. Otherwise, a seal could restore a segment that was dropped in the meantime.
+    Batches,
+    /// Exactly these extents, so that no erased record returns.
+    Extents(Vec<Extent>),
 }
 
 impl Change {
@@ -146,7 +155,7 @@ impl Change {
         // After these two errors, the extent is certainly not visible, so its file can be deleted. After any other
         // error, the extent may become visible at the next start. If it does not, the sweep deletes the file.
         if matches!(written, Err(SealError::Changed | SealError::Read(_))) && place.home == Home::File {
-            db.retire([place]);
+            db.delete_file(&Contents::of(place).bounds());
         }
         written
     }
@@ -163,7 +172,15 @@ impl Change {
         db.finish_drop(&self.id.segment)?;
         let view = db.view();
         let held = view.held_within(&self.id.segment, self.id.from..self.id.to)?;
-        let is_gone = self.is_held && entries_within(&held, &self.id).is_none();
+        let is_unchanged = |extent: &Extent| {
+            let value = view.header_value(&extent.id).ok().flatten();
+            value.is_some_and(|value| outline_of(&value).is_ok_and(|outline| outline.digest == extent.digest))
+        };
+        let is_gone = match &self.expected {
+            Expected::Anything => false,
+            Expected::Batches => entries_within(&held, &self.id).is_none(),
+            Expected::Extents(extents) => !extents.iter().all(is_unchanged),
+        };
         if is_gone || !self.still_fits(&held) {
             return Err(SealError::Changed);
         }
@@ -174,12 +191,18 @@ impl Change {
         }
         batch.put_cf(db.family(Family::Ledger), extent_key(&self.id), encode_entries(&self.entries));
         batch.put_cf(db.family(Family::Extents), extent_key(&self.id), sealed.header_value(place));
+        if held.iter().all(|held| matches!(held, Held::Batch(..))) {
+            db.mark_if_scattered(&sealed.header, &mut batch);
+        }
         db.write_segment(&self.id.segment, batch)?;
         db.tail_times.forget(&self.id.segment, self.id.from..self.id.to);
         drop(view);
         db.retire(replaced);
         drop(changing);
         db.note_if_classed(*place, sealed.bytes());
+        if matches!(self.expected, Expected::Extents(_)) {
+            return Ok(());
+        }
         Counters::add(&db.counters.extents, 1);
         let raw_bytes = self.entries.iter().map(|entry| u64::from(entry.raw_bytes)).sum();
         Counters::add(&db.counters.sealed_raw_bytes, raw_bytes);
@@ -234,6 +257,15 @@ impl Change {
 }
 
 impl Db {
+    /// Lets the segment of a new extent with many streams be [coalesced](crate::coalesce).
+    fn mark_if_scattered(&self, header: &Header, batch: &mut WriteBatch) {
+        let has_many = header.tenants.iter().any(|tenant| tenant.streams.len() >= self.settings.index_streams_min);
+        if has_many && self.settings.coalesced_bytes_max > 0 && self.format.has_taken(DiskFormat::Seven) {
+            batch.put_cf(self.family(Family::Settings), scattered_key(&header.id.segment), [SETTING_VERSION]);
+            self.scattered.lock().marks.insert(header.id.segment, self.next_generation());
+        }
+    }
+
     /// Writes the tail's buffer to disk if it has grown. This is cheapest right after a seal, because RocksDB does not
     /// write the batches that the seal has removed.
     fn flush_tail_if_grown(&self) {

@@ -93,6 +93,23 @@ pub(crate) fn decode(bytes: &[u8], entry: &BlockEntry) -> Result<BlockRows, Colu
     Ok(BlockRows { timestamps, line_ends: lines.ends, lines: Bytes::from(lines.text), metadata, metadata_at })
 }
 
+/// Like [`decode`], but only these ascending rows get their lines and their metadata.
+pub(crate) fn decode_some(bytes: &[u8], entry: &BlockEntry, rows: Vec<u32>) -> Result<BlockRows, ColumnError> {
+    let (block, count, rows) = (open(&bytes, entry)?, entry.row_count(), RowSet::Some(rows));
+    let (lines, (metadata, at)) = (block.lines(&rows)?, metadata(&block, &rows)?);
+    let spread = |values: &[u32]| {
+        let mut all = Vec::with_capacity(count);
+        for (place, value) in values.iter().enumerate() {
+            all.resize(rows.row(place) as usize, all.last().copied().unwrap_or(0));
+            all.push(*value);
+        }
+        all.resize(count, all.last().copied().unwrap_or(0));
+        all
+    };
+    let (line_ends, metadata_at) = (spread(&lines.ends), if at.is_empty() { at } else { spread(&at) });
+    Ok(BlockRows { timestamps: block.timestamps()?, line_ends, lines: lines.text.into(), metadata, metadata_at })
+}
+
 /// Returns the distinct metadata, and the index of each selected row's metadata.
 pub(crate) fn metadata(block: &Block<'_>, selected: &RowSet) -> Result<(Vec<Bytes>, Vec<u32>), BlockError> {
     let metadata = block.metadata_of(selected)?;

@@ -20,6 +20,8 @@ pub(crate) enum Tag {
     Index = 10,
     /// The rows of a block that have escaped letters, see [`crate::escaped_rows`].
     EscapedRows = 11,
+    /// The positions of an extent's slices, see [`crate::slices`].
+    Slices = 12,
 }
 
 impl Sections {

@@ -38,10 +38,13 @@ pub struct Settings {
     pub header_cache_bytes: usize,
     /// The same for the extents of objects. The caches are separate, so that a query over years evicts no other headers.
     pub foreign_header_cache_bytes: usize,
-    /// Number of a tenant's streams from which a window gets an index. The headers of fewer streams fit into their cache.
+    /// Number of a tenant's streams from which a window gets an index, and extents are coalesced. The headers of fewer
+    /// streams fit into their cache.
     pub index_streams_min: usize,
     /// Maximum memory for building the index of a window. It leaves out the segments that do not fit.
     pub index_bytes_max: usize,
+    /// Maximum size of the batches whose extents are coalesced into one. That takes about twice as much memory.
+    pub coalesced_bytes_max: u64,
     /// Size of the tail's write buffer. Should be at least four times the compressed size at which segments are sealed
     /// (measured).
     pub tail_memtable_bytes: usize,
@@ -72,6 +75,7 @@ impl Settings {
             header_cache_bytes: scaled(usual.header_cache_bytes),
             foreign_header_cache_bytes: scaled(usual.foreign_header_cache_bytes),
             index_bytes_max: scaled(usual.index_bytes_max),
+            coalesced_bytes_max: usual.coalesced_bytes_max.min(bytes as u64 / 2),
             // A larger buffer would need more free disk space before RocksDB resumes after a full disk.
             tail_memtable_bytes: scaled(usual.tail_memtable_bytes).min(usual.tail_memtable_bytes),
             ..usual
@@ -96,6 +100,8 @@ impl Default for Settings {
             foreign_header_cache_bytes: 24 << 20,
             index_streams_min: 256,
             index_bytes_max: 32 << 20,
+            // Erasures can make batches a little larger.
+            coalesced_bytes_max: EXTENT_RAW_BYTES_MAX - (1 << 20),
             tail_memtable_bytes: 32 << 20,
             wal_bytes_max: 256 << 20,
             open_files_max: 512,

@@ -115,8 +115,7 @@ impl<'a> UnsortedRows<'a> {
     fn sort(mut self) -> TenantRows<'a> {
         let mut by_labels: Vec<u32> =
             (0..u32::try_from(self.streams.len()).expect("at most BATCH_BYTES_MAX each")).collect();
-        // The streams of a service have similar lines, which compress better in the same block.
-        by_labels.sort_by_cached_key(|at| (service_of(self.streams[*at as usize]), self.streams[*at as usize]));
+        by_labels.sort_by_cached_key(|at| stream_order(self.streams[*at as usize]));
         let mut rank = vec![0u32; self.streams.len()];
         for (place, at) in (0u32..).zip(&by_labels) {
             rank[*at as usize] = place;
@@ -154,10 +153,21 @@ impl<'a> UnsortedRows<'a> {
     }
 }
 
+/// Returns the key by which streams are sorted. Those of a service have similar lines, which compress better in one block.
+pub(crate) fn stream_order(labels: &[u8]) -> impl Ord {
+    (service_of(labels), labels)
+}
+
 /// Returns the value of `service_name` in canonical labels.
-fn service_of(mut labels: &[u8]) -> Option<&[u8]> {
+pub(crate) fn service_of(labels: &[u8]) -> Option<&[u8]> {
+    label_of(labels, "service_name")
+}
+
+/// Returns the value of a label in canonical labels.
+pub(crate) fn label_of<'a>(mut labels: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
     loop {
-        if let (b"service_name", value) = (take_bytes(&mut labels).ok()?, take_bytes(&mut labels).ok()?) {
+        let (name, value) = (take_bytes(&mut labels).ok()?, take_bytes(&mut labels).ok()?);
+        if name == wanted.as_bytes() {
             return Some(value);
         }
     }

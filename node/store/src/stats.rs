@@ -33,6 +33,8 @@ pub struct Stats {
     pub unsummarized_segments: u64,
     /// Windows whose index may have to be built.
     pub unindexed_windows: u64,
+    /// Segments whose extents may have to be coalesced.
+    pub uncoalesced_segments: u64,
     /// Bytes that wait for the writer.
     pub queue_bytes: u64,
     /// Size of the write buffers.

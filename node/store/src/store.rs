@@ -381,6 +381,12 @@ impl Store {
         self.db().summarize(quiet)
     }
 
+    /// Seals some neighbouring extents with many streams again as one, at a low priority. Their segment must have a summary.
+    /// Returns the new extent, or `None` if none is due. Takes about a second.
+    pub fn coalesce(&self) -> Result<Option<ExtentId>, WriteError> {
+        self.db().coalesce()
+    }
+
     /// Builds the indexes of some windows from the segments that have summaries. A window that has not changed for `quiet` gets
     /// all of them indexed. Returns whether more may be due.
     pub fn index(&self, quiet: std::time::Duration) -> Result<bool, WriteError> {

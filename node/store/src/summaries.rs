@@ -47,6 +47,10 @@ impl RecoveredSegment {
         Some(Self { segment, held, extents, summary: Some(summary) })
     }
 
+    fn has_tail(&self) -> bool {
+        self.held.len() != self.extents.iter().map(|seqs| seqs.len() as u64).sum::<u64>()
+    }
+
     pub(crate) fn add(&mut self, held: &Held) {
         match held {
             Held::Batch(seq, _) => _ = self.held.insert(*seq),
@@ -85,6 +89,13 @@ impl View<'_> {
         Ok(self.value(Family::Settings, SUMMARIES.start)?.is_some())
     }
 
+    /// Whether a segment has a summary and no tail, or is not stored.
+    pub(crate) fn is_settled(&self, segment: &SegmentId) -> bool {
+        let is_sealed = |value: &[u8]| RecoveredSegment::decode(*segment, value).is_some_and(|found| !found.has_tail());
+        self.has_summaries() == Ok(true)
+            && self.value(Family::Settings, &summary_key(segment)).is_ok_and(|it| it.as_deref().is_none_or(is_sealed))
+    }
+
     /// Returns the segments of a window that have a summary and no tail, in order.
     pub(crate) fn sealed_in(&self, window: Window) -> Result<Vec<RecoveredSegment>, ReadError> {
         let [start, end] = [0, 1].map(|next| [SUMMARIES.start, &window.0.saturating_add(next).to_be_bytes()].concat());
@@ -95,8 +106,7 @@ impl View<'_> {
                 .extend(key.last_chunk().and_then(|id| RecoveredSegment::decode(SegmentId::from_bytes(id), &value)));
         }
         let is_valid = self.has_summaries()?;
-        segments
-            .retain(|found| is_valid && found.held.len() == found.extents.iter().map(|seqs| seqs.len() as u64).sum());
+        segments.retain(|found| is_valid && !found.has_tail());
         segments.sort_unstable_by_key(|found| found.segment);
         Ok(segments)
     }

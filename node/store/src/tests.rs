@@ -1,6 +1,7 @@
 //! Tests of the whole store.
 
 mod age;
+mod coalescing;
 mod commits;
 mod conformance;
 mod counts;

@@ -8,7 +8,8 @@ use logmesh_base::segment::{SegmentId, Window};
 /// The state of the window indexes. At most one entry for each window that is stored or was just dropped.
 #[derive(Default)]
 pub(crate) struct Unindexed {
-    /// The windows whose index may lack segments, with the time of their last change. `None` if that was before the start.
+    /// The windows whose index may lack segments, with the time from which they count as quiet. `None` if that was before the
+    /// start. After a failed build, it is in the future.
     pub(crate) waiting: BTreeMap<Window, Option<Instant>>,
     /// Scans look for an index only in these windows.
     pub(crate) present: BTreeSet<Window>,

@@ -11,15 +11,17 @@ use logmesh_base::codec;
 use logmesh_base::segment::{ExtentId, SegmentId, Window};
 use logmesh_base::time::TimeRange;
 use logmesh_base::varint::{put_bytes, take_bytes};
+use rocksdb::DBPinnableSlice;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
 use crate::catalog::Times;
 use crate::columns::{Column, Decoder, take_u32};
-use crate::db::View;
+use crate::db::{SETTING_VERSION, View};
 use crate::header::take_array;
-use crate::keys::{Family, IndexPage, index_key};
+use crate::keys::{Family, IndexPage, cover_key, index_key};
+use crate::partial::Sliced;
 use crate::tally::{HALF_MINUTE, slot_of, times_of};
 
 /// The index of one window, for one tenant.
@@ -30,7 +32,9 @@ pub(crate) struct WindowIndex<'a> {
     tenant: u32,
     /// The number of the tenant's streams. Without streams, it has no pages.
     pub(crate) stream_count: u32,
-    decoder: RefCell<Decoder>,
+    /// The stored cover, and the offset of its filter of labels.
+    filter: (DBPinnableSlice<'a>, usize),
+    decoder: RefCell<Option<Decoder>>,
 }
 
 /// The data that an index describes.
@@ -104,21 +108,24 @@ impl View<'_> {
 
     /// Returns the index of a window, if it has a readable one.
     pub(crate) fn window_index(&self, window: Window, tenant: &str) -> Option<WindowIndex<'_>> {
-        let decoder = RefCell::new(self.may_have_index(window).then(Decoder::new)?.ok()?);
-        let mut index =
-            WindowIndex { view: self, window, cover: Cover::default(), tenant: 0, stream_count: 0, decoder };
-        index.cover = index.decoded(IndexPage::Cover)?;
-        if let Some((at, (_, count))) = (0..).zip(&index.cover.tenants).find(|(_, (name, _))| name == tenant) {
-            (index.tenant, index.stream_count) = (at, *count);
-        }
-        Some(index)
+        let value = self.may_have_index(window).then(|| self.value(Family::Settings, &cover_key(window)))?.ok()??;
+        let mut rest = value.strip_prefix(&[SETTING_VERSION])?;
+        let cover: Cover = codec::decode_large(VERSION, take_bytes(&mut rest).ok()?).ok()?;
+        let found = (0..).zip(&cover.tenants).find(|(_, (name, _))| name == tenant);
+        let ((tenant, stream_count), start) = (found.map_or((0, 0), |(at, it)| (at, it.1)), value.len() - rest.len());
+        let (filter, decoder) = ((value, start), RefCell::default());
+        Some(WindowIndex { view: self, window, cover, tenant, stream_count, filter, decoder })
     }
 }
 
 impl WindowIndex<'_> {
     /// Returns the numbers of all streams that have the `required` labels, and possibly of others, in ascending order.
     pub(crate) fn candidates(&self, required: &[(&str, &str)]) -> Option<Vec<u32>> {
-        let mut found = (self.stream_count == 0).then(Vec::new);
+        let filter = &self.filter.0[self.filter.1..];
+        let lacks = |(name, value): &(&str, &str)| {
+            filter_bits(label_hash(name, value), filter.len()).any(|(byte, bit)| filter[byte] & bit == 0)
+        };
+        let mut found = (self.stream_count == 0 || required.iter().any(lacks)).then(Vec::new);
         for (name, value) in required {
             if found.as_ref().is_some_and(|found| found.len() <= 1) {
                 break;
@@ -198,6 +205,11 @@ impl WindowIndex<'_> {
         self.decoded(IndexPage::Bins(self.tenant))
     }
 
+    /// Returns the extents that have slices, by their indexes in the cover.
+    pub(crate) fn sliced(&self) -> Vec<(usize, Sliced)> {
+        self.decoded(IndexPage::Slices(self.tenant)).unwrap_or_default()
+    }
+
     pub(crate) fn names(&self) -> Option<Names> {
         if self.stream_count == 0 { Some(Names::new()) } else { self.decoded(IndexPage::Names(self.tenant)) }
     }
@@ -220,11 +232,24 @@ impl WindowIndex<'_> {
 
     fn page(&self, page: IndexPage) -> Option<Vec<u8>> {
         let value = self.view.value(Family::Extents, &index_key(self.window, page)).ok()??;
-        self.decoder.borrow_mut().expand(&Column::take(&mut &value[..]).ok()?, PAGE_BYTES_MAX).ok()
+        let decoder = &mut *self.decoder.borrow_mut();
+        *decoder = decoder.take().or_else(|| Decoder::new().ok());
+        decoder.as_mut()?.expand(&Column::take(&mut &value[..]).ok()?, PAGE_BYTES_MAX).ok()
     }
 }
 
 impl Cover {
+    /// Returns the stored form. It ends with a Bloom filter of these results of [`label_hash`], so that a window without a label
+    /// costs no further read.
+    pub(crate) fn encode(&self, labels: &[u32]) -> Vec<u8> {
+        let (mut out, mut filter) = (vec![SETTING_VERSION], vec![0; (labels.len() + 1).min(FILTER_BYTES_MAX)]);
+        for hash in labels {
+            filter_bits(*hash, filter.len()).for_each(|(byte, bit)| filter[byte] |= bit);
+        }
+        put_bytes(&mut out, &codec::encode(VERSION, self));
+        [out, filter].concat()
+    }
+
     pub(crate) fn has(&self, segment: &SegmentId) -> bool {
         self.segments.binary_search(segment).is_ok()
     }
@@ -263,13 +288,21 @@ pub(crate) fn label_hash(name: &str, value: &str) -> u32 {
     XxHash3_64::oneshot_with_seed(XxHash3_64::oneshot(name.as_bytes()), value.as_bytes()) as u32
 }
 
+/// Returns the bits of a label in a filter of `len` bytes. With a byte for each label, 2 % of the others pass.
+fn filter_bits(hash: u32, len: usize) -> impl Iterator<Item = (usize, u8)> {
+    let hashes = (0..5).map(move |seed| XxHash3_64::oneshot_with_seed(seed, &hash.to_le_bytes()));
+    hashes.filter_map(move |hash| Some(((hash >> 3).checked_rem(len as u64)? as usize, 1 << (hash & 7))))
+}
+
 /// Returns the number of pages over which the postings of this many streams are spread.
 pub(crate) fn postings_pages(stream_count: u32) -> u32 {
     stream_count / (2 * PAGE_ITEMS) + 1
 }
 
 /// Readers ignore an index of another version, and the store builds it again.
-pub(crate) const VERSION: u8 = 1;
+pub(crate) const VERSION: u8 = 2;
+/// Maximum size of the filter of labels. Those of a month should fit into the cache of RocksDB.
+const FILTER_BYTES_MAX: usize = 12 << 10;
 /// Number of streams or extents in a page.
 pub(crate) const PAGE_ITEMS: u32 = 64;
 /// Maximum size of a decompressed page.

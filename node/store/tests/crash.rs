@@ -43,6 +43,9 @@ fn acknowledged_batches_survive_a_kill() {
         sealed += check(directory.path(), round, &acknowledged);
     }
     assert!(sealed > 10, "no extent was sealed before a kill");
+    let (_, recovered) = Store::open(&directory.path().join("store"), settings(0)).unwrap();
+    let is_coalesced = |extents: &[Range<u32>]| extents.len() > 1 && extents[0].len() > 12;
+    assert!(recovered.segments.iter().any(|found| is_coalesced(&found.extents)), "no extents were coalesced");
 }
 
 #[test]
@@ -216,6 +219,11 @@ fn check(directory: &Path, round: u32, acknowledged: &BTreeMap<u32, BTreeMap<u32
         assert_eq!(store.verify(&segment).unwrap(), Verified::default());
         assert_eq!(rows(&store, segment), found.held.len() * RECORDS, "round {round}: each row once");
         extents += found.extents.len();
+        // Only a segment without a tail is coalesced and indexed.
+        let tail = found.extents.last().map_or(0, |last| last.end)..found.held.end();
+        if round > 3 && !tail.is_empty() {
+            store.seal(&segment, tail).unwrap();
+        }
     }
     extents
 }
@@ -294,7 +302,7 @@ fn say(line: &str) {
     out.flush().unwrap();
 }
 
-/// Stores batches, seals them, and merges the files of extents.
+/// Stores batches, seals them, and merges the files of extents. Later rounds also coalesce and index earlier segments.
 fn write_and_seal(store: &Store, round: u32) {
     if round > 3 {
         store.raise_format(DiskFormat::PRESENT).unwrap();
@@ -302,6 +310,11 @@ fn write_and_seal(store: &Store, round: u32) {
     let seal = |part, range| {
         store.seal(&segment(part), range).unwrap();
         store.tidy().unwrap();
+        if round > 6 {
+            store.summarize(Duration::ZERO).unwrap();
+            store.coalesce().unwrap();
+            store.index(Duration::ZERO).unwrap();
+        }
     };
     std::thread::scope(|scope| {
         for part in [round * 2, round * 2 + 1] {
@@ -369,6 +382,8 @@ fn settings(round: u32) -> Settings {
         extent_file_bytes_min,
         tail_memtable_bytes: 256 << 10,
         pack_after: Duration::ZERO,
+        index_streams_min: 1,
+        coalesced_bytes_max: 130_000,
         ..Settings::default()
     }
 }

@@ -189,8 +189,13 @@ impl Context {
 
     /// Returns the bytes per second to which repair must slow down now, unless an operator has chosen a rate.
     pub(super) fn crowded_rate(&self) -> Option<u64> {
-        let is_crowded = self.crowded_at.is_some_and(|at| self.ago(at) < CROWDED_FOR);
-        (is_crowded && self.config.repair_bytes_per_second == REPAIR_UNLIMITED).then_some(CROWDED_BYTES_PER_SECOND)
+        (self.is_crowded() && self.config.repair_bytes_per_second == REPAIR_UNLIMITED)
+            .then_some(CROWDED_BYTES_PER_SECOND)
+    }
+
+    /// Tells whether pushes have lately arrived faster than the node stored them.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.crowded_at.is_some_and(|at| self.ago(at) < CROWDED_FOR)
     }
 
     /// Returns the time since `earlier`.

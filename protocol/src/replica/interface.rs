@@ -81,6 +81,8 @@ pub enum Input {
         /// The extent with its size; none if sealing has failed and must be retried later.
         extent: Option<(ExtentId, u64)>,
     },
+    /// The store has replaced neighbouring extents with this one. See [`Replica::may_coalesce`](super::Replica::may_coalesce).
+    Coalesced(ExtentId),
     /// The answer to [`Output::Adopt`].
     Adopted {
         /// The peer that sent the extent.

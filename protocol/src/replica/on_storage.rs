@@ -157,6 +157,19 @@ impl Replica {
         self.seals.tick(scope!(self), &self.receiving);
     }
 
+    /// Tells whether the store may coalesce extents now. That waits during a burst, and is of no use before a stop or a leave.
+    pub fn may_coalesce(&self) -> bool {
+        !self.context.is_crowded()
+            && !self.seals.is_behind()
+            && self.stop.is_none()
+            && !self.members.is_leaving_itself()
+    }
+
+    pub(super) fn on_coalesced(&mut self, extent: ExtentId) {
+        self.erasures.on_replaced(&mut self.context, extent);
+        self.segments.note_extent(extent);
+    }
+
     pub(super) fn on_offer(&mut self, from: NodeId, extent: ExtentId) {
         if self.seals.wants(&self.segments, &extent) {
             self.context.send(from, Message::Take { extent });

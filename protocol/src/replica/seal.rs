@@ -60,6 +60,11 @@ impl Seals {
         self.tails.insert(segment);
     }
 
+    /// Tells whether as many seals run as may run.
+    pub(super) fn is_behind(&self) -> bool {
+        self.sealing.len() >= SEALS_AT_ONCE
+    }
+
     /// Forgets a segment that is dropped.
     pub(super) fn forget(&mut self, segment: &SegmentId) {
         self.full.remove(segment);
@@ -73,7 +78,7 @@ impl Seals {
         self.grown_bytes = 0;
         let tails: Vec<_> = self.tails.iter().copied().collect();
         for id in tails {
-            if self.sealing.len() >= SEALS_AT_ONCE || self.not_before > scope.context.now.instant {
+            if self.is_behind() || self.not_before > scope.context.now.instant {
                 return;
             }
             if let Some(extent) = self.due_extent(scope.facts(), receiving, id) {

@@ -83,7 +83,9 @@ impl World {
                 self.oracle.broken.push(broken);
             }
         }
-        let (inputs, packets): DiskTaskResult = host.run_task(work);
+        let coalesced = if self.spec.seed >= COALESCE_SEEDS_FROM { host.coalesce_before(&work) } else { None };
+        let (mut inputs, packets): DiskTaskResult = host.run_task(work);
+        coalesced.into_iter().for_each(|input| inputs.insert(0, input));
         if let [Input::Quarantined { segment, seqs }] = &inputs[..] {
             self.oracle.quarantines.on_removed(self.nanos, id, *segment, seqs);
         }
@@ -323,3 +325,6 @@ fn decode(versions: Versions, bytes: &[u8]) -> Option<Result<Message, DecodeErro
     Some(if known == version { message::decode(bytes) } else { message::decode(&[&[known], &bytes[1..]].concat()) })
 }
 const DAY: Duration = Duration::from_secs(86_400);
+
+/// The first seed whose hosts coalesce extents. Lower seeds keep their simulations.
+const COALESCE_SEEDS_FROM: u64 = 10_002_000_000_000;

@@ -92,6 +92,7 @@ impl Eraser {
             let request = ScanRequest {
                 condition: condition.as_ref(),
                 only: Some(&only),
+                uses_window_indexes: false,
                 matches: &|labels| mask.may_hide_within(labels, time),
                 tests: &tests,
                 ..ScanRequest::new(tenant, time, std::slice::from_ref(segment))

@@ -33,6 +33,8 @@ pub struct Health {
     pub unsummarized_segments: Gauge,
     /// Windows whose index may have to be built.
     pub unindexed_hours: Gauge,
+    /// Segments whose extents may have to be coalesced.
+    pub uncoalesced_segments: Gauge,
     /// Whether some data has gone unchecked for longer than the scrub period.
     pub scrub_overdue: Gauge,
     pub failing_rules: Gauge,
@@ -85,6 +87,10 @@ impl Health {
             unsummarized_segments: gauge(
                 "store_unsummarized_segments",
                 "Segments without a current summary, whose ledgers a start would read",
+            ),
+            uncoalesced_segments: gauge(
+                "store_uncoalesced_segments",
+                "Segments with many streams whose extents may have to be coalesced",
             ),
             unindexed_hours: gauge("store_unindexed_hours", "Hours of logs whose index may have to be built"),
             scrub_overdue: gauge(

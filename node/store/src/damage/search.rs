@@ -10,10 +10,11 @@ use memchr::memmem;
 use super::files::{Entry, log_entries, table_entries};
 use crate::batch::unpack_unknown;
 use crate::columns::Decoder;
-use crate::extent::{HEADER_AT, decode_block};
+use crate::extent::HEADER_AT;
 use crate::header::Header;
 use crate::keys::{BATCH_KEY_BYTES, EXTENT_KEY_BYTES, extent_key};
 use crate::object::Object;
+use crate::opened::decode_block;
 
 /// The form in which a file has the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

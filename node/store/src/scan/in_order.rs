@@ -16,7 +16,8 @@ use crate::db::View;
 /// breaks.
 ///
 /// The calling thread runs `sink`, and works on items while it waits. It begins alone, because many calls end sooner than
-/// other threads could start. Longer calls share the threads, because the result of each thread takes memory.
+/// other threads could start. Longer calls share the threads, because the result of each thread takes memory. More threads
+/// than cores work if the calling thread waits for the disk for a third of its time.
 pub(crate) fn in_order<T: Sync, R: Send>(
     pace: Pace,
     items: &[T],
@@ -25,7 +26,7 @@ pub(crate) fn in_order<T: Sync, R: Send>(
 ) -> ControlFlow<()> {
     let work = |item| on_core(|| work(item));
     let mut sink = |at, result| on_core(|| sink(at, result));
-    let (began, mut next) = (Instant::now(), 0);
+    let (began, on_disk, mut next) = (Instant::now(), cores::time_on_disk(), 0);
     let (alone, threads) = match pace {
         Pace::Cores { alone } => (Some(alone).filter(|alone| !alone.is_zero()), cores::count()),
         Pace::Waiting { threads } => (None, threads.max(cores::count())),
@@ -38,17 +39,25 @@ pub(crate) fn in_order<T: Sync, R: Send>(
     if next == items.len() {
         return ControlFlow::Continue(());
     }
-    let state = Mutex::new(State { first: next, results: VecDeque::new(), end: items.len() });
+    let state = Mutex::new(State { first: next, results: VecDeque::new(), end: items.len(), is_slow: false });
     let queue = Queue { pace, state, changed: Condvar::new(), work: &|at| work(&items[at]) };
-    let threads = if cores::has_core() { 1 } else { threads };
     pace.calls().fetch_add(1, Ordering::Relaxed);
     thread::scope(|scope| {
         let (_stop, queue, lowers_at) = (Stop(&queue), &queue, cores::lowers_at());
-        for _ in 1..threads.min(items.len() - next) {
-            // If a thread cannot start, the others do its work.
-            let _ = thread::Builder::new().name("scan".to_owned()).spawn_scoped(scope, move || queue.help(lowers_at));
-        }
-        (next..items.len()).try_for_each(|at| sink(at, queue.take()))
+        let (mut running, most) = (1, if cores::has_core() { 1 } else { items.len() - next });
+        (next..items.len()).try_for_each(|at| {
+            let is_slow = running < BLOCK_THREADS && (cores::time_on_disk() - on_disk) * 3 > began.elapsed();
+            if is_slow {
+                queue.state.lock().is_slow = true;
+            }
+            while running < most.min(if is_slow { threads.max(BLOCK_THREADS) } else { threads }) {
+                // If a thread cannot start, the others do its work.
+                let _ =
+                    thread::Builder::new().name("scan".to_owned()).spawn_scoped(scope, move || queue.help(lowers_at));
+                running += 1;
+            }
+            sink(at, queue.take())
+        })
     })
 }
 
@@ -89,9 +98,9 @@ impl Pace {
     }
 
     /// Returns for how many items a call may have results or running work. Each can have the size of a block.
-    fn results_max(self) -> usize {
+    fn results_max(self, is_slow: bool) -> usize {
         let calls = self.calls().load(Ordering::Relaxed).max(1);
-        let most = cores::count() + RESULTS_AHEAD;
+        let most = (cores::count() + RESULTS_AHEAD).max(if is_slow { BLOCK_THREADS } else { 0 });
         match self {
             Self::Cores { .. } => (2 * most).div_ceil(calls).min(most),
             Self::Waiting { threads } => threads.max(most).div_ceil(calls),
@@ -114,6 +123,8 @@ struct State<R> {
     results: VecDeque<Option<thread::Result<R>>>,
     /// No work begins on items from this index on.
     end: usize,
+    /// Whether the threads wait for the disk.
+    is_slow: bool,
 }
 
 /// Stops the other threads when dropped.
@@ -145,7 +156,7 @@ impl<R> Queue<'_, R> {
 
     fn work_or_wait(&self, state: &mut MutexGuard<'_, State<R>>) {
         let at = state.first + state.results.len();
-        if at >= state.end || state.results.len() >= self.pace.results_max() {
+        if at >= state.end || state.results.len() >= self.pace.results_max(state.is_slow) {
             return self.changed.wait(state);
         }
         state.results.push_back(None);
@@ -170,7 +181,7 @@ static CALLS: AtomicUsize = AtomicUsize::new(0);
 static WAITING_CALLS: AtomicUsize = AtomicUsize::new(0);
 /// Number of threads that read the headers and indexes of objects. A guess.
 const INDEX_THREADS: usize = 32;
-/// Number of threads that read the blocks of objects. Each needs the memory of a block.
+/// Number of threads that read the blocks of objects, or from a slow disk. Each needs the memory of a block.
 const BLOCK_THREADS: usize = 8;
 /// How long the calling thread works alone. Starting a thread takes about half as long.
 pub(crate) const ALONE: Duration = Duration::from_micros(200);
@@ -238,6 +249,17 @@ mod tests {
         let flow =
             in_order(Pace::Waiting { threads: 64 * threads }, &items, &work, &mut |_, _| ControlFlow::Continue(()));
         assert_eq!(flow, ControlFlow::Continue(()));
+    }
+
+    #[test]
+    fn further_threads_read_from_a_slow_disk() {
+        let mut threads = std::collections::HashSet::new();
+        let work = |_: &()| (cores::reading(|| thread::sleep(20 * ALONE)), thread::current().id()).1;
+        let _ = in_order(PACE, &[(); 200], &work, &mut |_, thread| {
+            threads.insert(thread);
+            ControlFlow::Continue(())
+        });
+        assert!(threads.len() > cores::count().min(BLOCK_THREADS / 2), "{threads:?}");
     }
 
     #[test]

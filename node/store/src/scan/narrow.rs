@@ -1,22 +1,21 @@
 //! Uses the index of a window to find the extents that a scan needs, and to count the entries of the others.
 
 mod counter;
+mod heads;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Counting, LineText, Rows};
-use logmesh_base::segment::SegmentId;
+use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::time::Timestamp;
 use parking_lot::Mutex;
 
 use self::counter::Counter;
 use crate::catalog::Times;
 use crate::contents::Narrowed;
-use crate::index::DetachedIndex;
-use crate::keys::IndexPage;
 use crate::scan::outcome::Findings;
 use crate::scan::plan::{Planner, bounds_of};
 use crate::window_index::{Bins, Halves, PAGE_ITEMS, WindowIndex, halves};
@@ -80,13 +79,23 @@ impl<'a> Narrower<'a> {
                 && self.planner.needs_any((first, last))
         }));
         let candidates = if needed.contains(&true) { index.candidates(request.required)? } else { Vec::new() };
+        let mut streams = None;
         if candidates.is_empty() {
             needed.fill(false);
         } else if self.counting.is_some() || self.is_selective(&index, &candidates)? {
-            self.by_streams(&index, (segments, &self.matched(&index, &candidates)?), &mut needed, &mut found)?;
+            let matched = self.matched(&index, &candidates)?;
+            self.by_streams(&index, (segments, &matched), &mut needed, &mut found)?;
+            streams = Some(matched.numbers);
         }
-        if skipper.has_id() && needed.contains(&true) {
-            self.by_ids(&index, &mut needed, &mut found.findings)?;
+        let mut sliced = BTreeMap::new();
+        if needed.contains(&true) && (streams.is_some() || !skipper.is_empty()) {
+            sliced.extend(index.sliced());
+            sliced.retain(|at, _| needed[*at] && self.is_whole(&cover.id(&cover.extents[*at])));
+            streams.iter().for_each(|streams| sliced.values_mut().for_each(|sliced| sliced.keep_streams(streams)));
+            if !skipper.is_empty() {
+                heads::rule_out(self.planner, &index, (&mut needed, &mut sliced), &mut found.findings)?;
+            }
+            sliced.retain(|_, sliced| sliced.are_few());
         }
         let (start, end) = bounds_of(index.window);
         for same in
@@ -95,7 +104,12 @@ impl<'a> Narrower<'a> {
             let times = same.iter().fold((end, start), |(first, last), it| (first.min(it.first), last.max(it.last)));
             found.times.push((cover.id(&same[0]).segment, (times.0.max(start), times.1.min(end))));
         }
-        Some(Narrowing { segments: Narrowed::of(cover, &needed), ..found })
+        Some(Narrowing { segments: Narrowed::with_slices(cover, &needed, sliced), ..found })
+    }
+
+    /// Whether the scan reads all batches of an extent.
+    fn is_whole(&self, id: &ExtentId) -> bool {
+        self.planner.only(&id.segment).is_none_or(|only| only.is_superset(&id.seqs()))
     }
 
     /// Guesses from the first streams whether the selector excludes enough to be worth a look at all of them.
@@ -188,29 +202,10 @@ impl<'a> Narrower<'a> {
             let (id, [first, last]) = (index.cover.id(extent), [extent.first, extent.last].map(Timestamp::from_nanos));
             *is_needed
                 && halves(index.window, extent.times()) & shared == 0
-                && planner.only(&id.segment).is_none_or(|only| only.is_superset(&id.seqs()))
+                && self.is_whole(&id)
                 && !planner.may_hide(&id.segment, first, last)
         });
         Some(Counter::new(index, bins, extents.collect(), (counting, planner.request.range), needs_levels))
-    }
-
-    /// Rules out the extents that lack the id for which the scan searches.
-    fn by_ids(&self, index: &WindowIndex<'_>, needed: &mut [bool], findings: &mut Findings) -> Option<()> {
-        let Planner { view, request, skipper, .. } = self.planner;
-        let numbers = Vec::from_iter((0..).zip(&*needed).filter_map(|(number, is_needed)| is_needed.then_some(number)));
-        let names = std::cell::LazyCell::new(|| index.names());
-        let has_label = |name: &str| names.as_ref().is_none_or(|names| names.contains_key(name));
-        index.items(IndexPage::Heads, &numbers, |at, head| {
-            let extent = numbers[at] as usize;
-            let id = index.cover.id(&index.cover.extents[extent]);
-            if let Some(detached) = DetachedIndex::decode(view, (id, request.tenant), head, &has_label)
-                && let Some(verdicts) = skipper.skipping_all(&detached.head, &detached, &detached.blocks)
-            {
-                findings.add_verdicts(&verdicts);
-                needed[extent] = false;
-            }
-            (!(request.is_cancelled)()).then_some(())
-        })
     }
 }
 

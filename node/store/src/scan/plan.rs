@@ -249,7 +249,12 @@ impl<'a> Planner<'a> {
             match self.view.wanted(&id, only) {
                 wanted if wanted == id.seqs() => self.plan_extent(listed, plan),
                 wanted if wanted.is_empty() || listed.tenant(self.request.tenant).is_none() => {}
-                wanted => plan.units.push(Unit::new(first, last, Source::Rebuilt(id, wanted))),
+                wanted => {
+                    let step = id.seqs().len().div_ceil(listed.passes) as usize;
+                    let unit =
+                        |seqs: &[u32]| Unit::new(first, last, Source::Rebuilt(id, seqs.iter().copied().collect()));
+                    plan.units.extend(Vec::from_iter(wanted.iter()).chunks(step).map(unit));
+                }
             }
         }
     }

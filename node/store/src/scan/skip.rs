@@ -84,16 +84,11 @@ impl Skipper {
         let blocks = Vec::from_iter(blocks.filter_map(|(at, block)| (block.tenant as usize == tenant).then_some(at)));
         let has_label = |_: usize, name: &str, _: Option<&str>| listed.directories[tenant].may_have_label(name);
         let reader = IndexReader::new(view, listed, &has_label);
-        self.skipping_all(&*reader.head()?, &reader, &blocks)
+        Some(self.ask_index(&*reader.head()?, &reader, &blocks)).filter(|verdicts| !verdicts.contains(&Verdict::Read))
     }
 
-    /// Returns the verdicts for these blocks if the scan reads none of them.
-    pub(crate) fn skipping_all(&self, index: &Index, reader: &dyn Indexed, blocks: &[usize]) -> Option<Vec<Verdict>> {
-        let verdicts = self.ask_index(index, reader, blocks);
-        (!verdicts.contains(&Verdict::Read)).then_some(verdicts)
-    }
-
-    fn ask_index(&self, index: &Index, reader: &dyn Indexed, blocks: &[usize]) -> Vec<Verdict> {
+    /// Returns the verdict for each of these blocks.
+    pub(crate) fn ask_index(&self, index: &Index, reader: &dyn Indexed, blocks: &[usize]) -> Vec<Verdict> {
         let mut verdicts = vec![Verdict::Read; blocks.len()];
         for (probe, skipped) in [(&self.text, Verdict::LacksText), (&self.fields, Verdict::LacksFields)] {
             let Some(mut candidates) = probe.as_ref().map(|probe| probe.candidates(index, reader)) else { continue };

@@ -126,7 +126,7 @@ fn filled() -> World {
 }
 
 /// Erases the lines that contain `word`, and returns the damaged batches.
-fn erase(world: &World, word: &str) -> SeqSet {
+pub(super) fn erase(world: &World, word: &str) -> SeqSet {
     let covers = |line: &[u8]| str::from_utf8(line).unwrap().contains(word).then(|| id_of(word));
     let ids = &[id_of(word)];
     let erasure =

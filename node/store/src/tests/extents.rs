@@ -14,9 +14,10 @@ use proptest::sample::select;
 
 use super::world::{ALWAYS, BatchRows, World, batches, segment};
 use crate::columns::Decoder;
-use crate::extent::{BlockFormat, Filed, Opened, Sealed};
+use crate::extent::{BlockFormat, Filed, Sealed};
 use crate::header::Header;
 use crate::keys::{Home, Place};
+use crate::opened::Opened;
 use crate::row_order::RowOrder;
 use crate::{AdoptError, Compression, DiskFormat, SealError, Settings, Verified};
 
@@ -49,6 +50,9 @@ const fn columns(compression: Compression) -> BlockFormat {
 fn rebuilt(opened: Opened) -> Vec<Option<Vec<u8>>> {
     let mut out = Vec::new();
     opened.rebuild(&|_| true, &mut |_, batch| out.push(batch)).unwrap();
+    let mut some = Vec::new();
+    opened.rebuild_in(3, &|seq| seq % 4 > 0, &mut |seq, batch| some.push((seq, batch))).unwrap();
+    assert_eq!(some, Vec::from_iter((0..).zip(out.clone()).filter(|(seq, _)| seq % 4 > 0)));
     out
 }
 

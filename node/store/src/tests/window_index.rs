@@ -15,10 +15,12 @@ use parking_lot::Mutex;
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, Strategy, any, prop_oneof, proptest};
 
+use super::coalescing::settle;
 use super::counts::Ending;
+use super::erasure::erase;
 use super::world::{ALWAYS, BatchRows, RowOf, World, at, segment, texts};
 use crate::directory::{DAMAGED, mark};
-use crate::keys::{Family, IndexPage, extent_key, index_bounds, index_key};
+use crate::keys::{Family, IndexPage, cover_key, extent_key, index_bounds, index_key};
 use crate::{Hiding, NewsRequest, Precision, ScanRequest, Settings, StreamRequest};
 
 proptest! {
@@ -39,9 +41,12 @@ proptest! {
                 2 => drop(world.store.seal(&id, 0..seq + 1)),
                 _ => drop(world.store.seal(&id, seq..seq + 1).unwrap()),
             }
+            if step == 4 {
+                erase(&world, "b");
+            }
             for questions in questions.chunks(3) {
                 questions.iter().for_each(|question| compare(&world, question));
-                index(&world);
+                if step % 2 == 0 { index(&world) } else { drop(settle(&world)) }
             }
         }
     }
@@ -116,8 +121,8 @@ fn a_window_waits_for_its_index_while_a_header_cannot_be_read() {
 
 #[test]
 fn answers_are_right_without_any_one_page_and_beyond_the_memory_of_an_index() {
-    use IndexPage::{Bins, Counts, Cover, Postings, Streams};
-    for page in [Cover, Bins(0), Counts(0, 1), Streams(0, 1), Postings(0, 0), Postings(0, 1)] {
+    use IndexPage::{Bins, Counts, Postings, Slices, Streams};
+    for page in [Slices(0), Bins(0), Counts(0, 1), Streams(0, 1), Postings(0, 0), Postings(0, 1)] {
         let (world, _) = filled(world());
         let db = world.store.db();
         db.rocks.delete_cf(db.family(Family::Extents), index_key(segment(0).window, page)).unwrap();
@@ -295,7 +300,9 @@ fn question() -> impl Strategy<Value = Question> {
 }
 
 fn batch() -> impl Strategy<Value = BatchRows> {
-    (0..5, 0..40_i64, vec((0..12_u8, 0..9_i64, 0..200_u8, "[ab]"), 1..30)).prop_map(|(tenant, start, rows)| {
+    (0..5, 0..40_i64, vec((0..12_u8, 0..9_i64, 0..200_u8, "[ab]"), 1..30)).prop_map(|(tenant, start, mut rows)| {
+        // Enough streams for slices.
+        rows.extend((12..150).filter(|_| start % 2 == 0).map(|stream| (stream, 0, 0, "c".to_owned())));
         let row = |(stream, second, kind, line): (u8, i64, u8, String)| {
             let name = if kind == 1 { "user" } else { DETECTED_LEVEL };
             let metadata = (kind % 3 > 0).then(|| (name.to_owned(), (kind % 3).to_string()));
@@ -346,5 +353,7 @@ fn index(world: &World) {
 }
 
 fn has_index(world: &World) -> bool {
-    world.store.db().view().has_keys(Family::Extents, &index_bounds(segment(0).window))
+    let (view, window) = (world.store.db().view(), segment(0).window);
+    view.has_keys(Family::Extents, &index_bounds(window))
+        || view.value(Family::Settings, &cover_key(window)).unwrap().is_some()
 }

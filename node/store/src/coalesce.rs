@@ -1,0 +1,114 @@
+//! Coalescing: seals neighbouring extents with many streams again as one, so that the rows of a stream lie together.
+//!
+//! It is optional. It never changes a batch, and gives way to every other change of its extents.
+
+use logmesh_base::segment::{ExtentId, SegmentId};
+use rocksdb::WriteBatch;
+
+use crate::cores;
+use crate::db::{Db, View};
+use crate::error::{ReadError, SealError, WriteError};
+use crate::extent::{Extent, Sealed, encode_checked};
+use crate::held::Held;
+use crate::keys::{Family, scattered_key};
+use crate::seal::{Change, Expected, Source};
+
+impl Db {
+    /// Coalesces some extents of the newest segment that is due. Returns the new extent, or `None` if no segment is due.
+    pub(crate) fn coalesce(&self) -> Result<Option<ExtentId>, WriteError> {
+        while self.disk.failure().is_none() && self.disk.has_reserve() {
+            let Some((view, segment, mark)) = self.due_to_coalesce() else { break };
+            // The view lasts until the write, so a purge waits for a copy of records that were erased in the meantime.
+            let prepared = cores::at_low_priority(|| prepare(&view, &segment));
+            let write = |(change, sealed): (Change, Sealed)| change.write(self, &sealed).map(|()| change.id);
+            match prepared.and_then(|prepared| prepared.map(write).transpose()) {
+                Ok(Some(id)) => {
+                    self.scattered.lock().begun = Some(segment);
+                    return Ok(Some(id));
+                }
+                Ok(None) => {}
+                Err(SealError::Changed | SealError::DiskFull) => break,
+                Err(SealError::Write(error)) => return Err(error),
+                // The scrub finds the damage, and its repair marks the segment again.
+                Err(error) => tracing::warn!(%segment, %error, "extents not coalesced"),
+            }
+            self.unmark(&segment, mark)?;
+        }
+        Ok(None)
+    }
+
+    /// Returns a marked segment that is quiet and has no tail, or is dropped, with the number of its mark.
+    fn due_to_coalesce(&self) -> Option<(View<'_>, SegmentId, u64)> {
+        // With the lock, the view has the extents of all marks.
+        let changing = self.changing.lock();
+        let (view, mut scattered) = (self.view(), self.scattered.lock());
+        let (begun, marks) = (scattered.begun.take(), scattered.marks.clone());
+        drop((scattered, changing));
+        let segment = begun.or_else(|| marks.keys().copied().rfind(|segment| view.is_settled(segment)))?;
+        Some((view, segment, *marks.get(&segment)?))
+    }
+
+    /// Removes the mark of a segment, unless it has a newer one.
+    fn unmark(&self, segment: &SegmentId, mark: u64) -> Result<(), WriteError> {
+        let (_changing, mut batch) = (self.changing.lock(), WriteBatch::default());
+        if self.scattered.lock().marks.extract_if(*segment..=*segment, |_, last| *last == mark).count() > 0 {
+            batch.delete_cf(self.family(Family::Settings), scattered_key(segment));
+        }
+        self.write_hint(batch)
+    }
+}
+
+/// Encodes the first extents of a segment that are worth it, and checks that the result reproduces each batch.
+pub(crate) fn prepare(view: &View<'_>, segment: &SegmentId) -> Result<Option<(Change, Sealed)>, SealError> {
+    let Some(group) = first_group(&weighed(view, segment)?) else { return Ok(None) };
+    let id = ExtentId { to: group[group.len() - 1].id.to, ..group[0].id };
+    let Source { batches, entries } = Source::read(view, &id, false)?;
+    let sealed = encode_checked(view.db.block_format(), &id, batches, &entries)?;
+    let fits = sealed.bytes() <= RESULT_BYTES_MAX;
+    Ok(fits.then_some((Change { id, entries, expected: Expected::Extents(group) }, sealed)))
+}
+
+/// Returns the extents of a segment, each with the largest share that it takes of a limit.
+fn weighed(view: &View<'_>, segment: &SegmentId) -> Result<Vec<(Extent, f64)>, ReadError> {
+    let (raw_max, mut extents) = (view.db.settings.coalesced_bytes_max, Vec::new());
+    for held in view.held(segment)? {
+        let Held::Extent(id, entries) = held else { continue };
+        let filed = view.extent(&id)?;
+        let (extent, header) = (filed.describe()?, &filed.header);
+        let sizes = [
+            (entries.iter().map(|entry| u64::from(entry.raw_bytes) + NOTE_BYTES).sum(), raw_max),
+            (header.blocks.iter().map(|block| block.row_count() as u64 * ROW_BYTES).sum(), raw_max),
+            (header.tenants.iter().map(|tenant| tenant.streams.len() as u64).sum(), STREAMS_MAX),
+            (extent.bytes, STORED_BYTES_MAX),
+        ];
+        extents.push((extent, sizes.map(|(size, most)| size as f64 / most as f64).into_iter().fold(0.0, f64::max)));
+    }
+    Ok(extents)
+}
+
+/// Returns the first neighbours that fit into the limits together. The largest must grow by half, so that late records
+/// cause few rewrites.
+fn first_group(extents: &[(Extent, f64)]) -> Option<Vec<Extent>> {
+    (0..extents.len()).find_map(|first| {
+        let (mut group, mut sum, mut largest) = (Vec::<Extent>::new(), 0.0, 0.0);
+        for (extent, weight) in &extents[first..] {
+            if sum + weight > 1.0 || group.last().is_some_and(|last| last.id.to != extent.id.from) {
+                break;
+            }
+            (sum, largest) = (sum + weight, weight.max(largest));
+            group.push(*extent);
+        }
+        (sum > 1.5 * largest).then_some(group)
+    })
+}
+
+/// Maximum stored size of the extents of a group.
+const STORED_BYTES_MAX: u64 = 12 << 20;
+/// Maximum stored size of the result, which must fit into the queue for a peer.
+const RESULT_BYTES_MAX: u64 = 14 << 20;
+/// Room in each batch for the note of a later erasure.
+const NOTE_BYTES: u64 = 128;
+/// Maximum streams in all their headers.
+const STREAMS_MAX: u64 = 1 << 16;
+/// A row counts as at least this large, because sorting and rebuilding take memory for each.
+const ROW_BYTES: u64 = 128;

@@ -1,0 +1,113 @@
+//! Tests of coalescing: it keeps all batches, gives way to other changes, and lets scans do without the header.
+
+use std::time::Duration;
+
+use logmesh_base::condition::Condition;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::seq_set::SeqSet;
+
+use super::erasure::erase;
+use super::world::{ALWAYS, BatchRows, World, at, segment, texts};
+use crate::coalesce::prepare;
+use crate::damage::{Target, flip};
+use crate::keys::{Family, extent_key};
+use crate::{FreeSpace, ScanRequest, SealError, Settings, Verified};
+
+#[test]
+fn extents_are_coalesced_within_the_limit_also_after_a_restart() {
+    let world = filled(DiskFormat::Seven, 200);
+    let (frames, rows) = (world.frames(&segment(0), 0..7), all_rows(&world));
+    assert_eq!(world.store.coalesce(), Ok(None), "the segment is not quiet");
+    let world = world.reopen().0;
+    assert_eq!(settle(&world), [3, 6, 7]);
+    let world = world.reopen().0;
+    assert_eq!((world.frames(&segment(0), 0..7), all_rows(&world)), (frames, rows));
+    assert_eq!(
+        (world.store.verify(&segment(0)), world.store.stats().uncoalesced_segments),
+        (Ok(Verified::default()), 0)
+    );
+}
+
+#[test]
+fn few_streams_an_older_format_a_tail_a_full_disk_and_damage_keep_the_extents() {
+    let [with_tail, mut full, damaged] = [(); 3].map(|()| filled(DiskFormat::Seven, 200));
+    with_tail.append(&segment(0), 7, &[BatchRows::plain(0, 0, 1)]);
+    full.store.summarize(Duration::ZERO).unwrap();
+    (full.settings.free_space, full.settings.disk_reserve_bytes) = (FreeSpace::From(std::sync::Arc::new(|| 0)), 1);
+    flip(&damaged.store, Target::Block(damaged.store.extents(&segment(0)).unwrap()[1].id, 0), 30).unwrap();
+    let (few, old) = (filled(DiskFormat::Seven, 9), filled(DiskFormat::Six, 200));
+    for (world, waiting) in [(few, 0), (old, 0), (with_tail, 1), (full.reopen().0, 1), (damaged, 0)] {
+        assert_eq!((settle(&world).len(), world.store.stats().uncoalesced_segments), (7, waiting));
+    }
+}
+
+#[test]
+fn erased_and_dropped_records_do_not_return() {
+    let changes: [fn(&World); 2] = [|world| _ = erase(world, "of batch 1"), |world| world.drop_segment(&segment(0))];
+    for (change, count) in changes.into_iter().zip([1_200, 0]) {
+        let world = filled(DiskFormat::Seven, 200);
+        let (write, sealed) = prepare(&world.store.db().view(), &segment(0)).unwrap().unwrap();
+        change(&world);
+        assert_eq!(write.write(world.store.db(), &sealed), Err(SealError::Changed));
+        settle(&world);
+        assert_eq!((all_rows(&world).len(), world.store.stats().uncoalesced_segments), (count, 0));
+    }
+}
+
+#[test]
+fn a_stream_is_read_from_slices_or_else_from_the_header() {
+    for lacks_header in [true, false] {
+        let world = filled(DiskFormat::Seven, 200);
+        settle(&world);
+        let (db, id) = (world.store.db(), world.store.extents(&segment(0)).unwrap()[0].id);
+        let filed = db.view().extent(&id).unwrap();
+        let filters = filed.place.key((filed.header.blocks.len() + 1) * filed.header.layout().pieces_max);
+        let (family, key) =
+            if lacks_header { (Family::Extents, extent_key(&id).to_vec()) } else { (filed.place.family(), filters) };
+        db.rocks.delete_cf(db.family(family), key).unwrap();
+        for app in (0..200).map(|stream| format!("app-{stream}")) {
+            let (found, outcome) = world.scan(&ScanRequest {
+                matches: &|labels| labels.value("app") == Some(&app),
+                required: &[("app", &app)],
+                only: Some(&[(segment(0), SeqSet::from_range(0..5))].into()),
+                ..ScanRequest::new("default", ALWAYS, &[segment(0)])
+            });
+            assert_eq!((found.iter().flat_map(texts).count(), outcome.damaged), (5, Vec::new()), "{app}");
+            let filter = Condition::StreamLabel("app".to_owned(), Some(app.to_uppercase()));
+            let (found, outcome) = world
+                .scan(&ScanRequest { condition: Some(&filter), ..ScanRequest::new("default", ALWAYS, &[segment(0)]) });
+            let own = found.iter().flat_map(texts).filter(|line| line.contains(&format!("{app:?}")));
+            assert_eq!((own.count(), outcome.damaged), (7, Vec::new()), "{app}");
+        }
+    }
+}
+
+/// Returns a store with seven extents, each with a line of each stream. Three of 200 streams fit into one.
+fn filled(format: DiskFormat, streams: u8) -> World {
+    let sizes = Settings { block_bytes: 2_000, coalesced_bytes_max: 80_000, ..Settings::default() };
+    let world = World::with(Settings { disk_reserve_bytes: 0, index_streams_min: 10, ..sizes });
+    world.store.raise_format(format).unwrap();
+    for seq in 0..7 {
+        let row = |stream| (stream, at(i64::from(seq)), Vec::new(), format!("line {stream} of batch {seq}"));
+        world.append(
+            &segment(0),
+            seq,
+            &[BatchRows { tenant: "default", chunks: vec![(0..streams).map(row).collect()] }],
+        );
+        world.store.seal(&segment(0), seq..seq + 1).unwrap();
+    }
+    world
+}
+
+/// Does all background work, and returns the end of each extent of the first segment.
+pub(super) fn settle(World { store, .. }: &World) -> Vec<u32> {
+    while store.coalesce().unwrap().is_some()
+        || store.summarize(Duration::ZERO).unwrap()
+        || store.index(Duration::ZERO).unwrap()
+    {}
+    store.extents(&segment(0)).unwrap().iter().map(|extent| extent.id.to).collect()
+}
+
+fn all_rows(world: &World) -> Vec<String> {
+    world.rows("default", &[segment(0)], ALWAYS).0
+}
