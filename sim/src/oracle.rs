@@ -147,7 +147,6 @@ pub struct Reads {
 impl Oracle {
     /// Records that an append was assigned a position.
     pub fn on_assigned(&mut self, node: NodeId, ticket: Ticket, position: BatchPosition, id: BatchId) {
-        self.deletions.asked.values_mut().filter(|it| it.is_forgotten).for_each(|it| _ = it.later.insert(id));
         let batches = &mut self.segments.entry(position.0).or_default().batches;
         let at = position.1 as usize;
         if batches.len() <= at {

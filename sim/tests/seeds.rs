@@ -278,5 +278,8 @@ const FIXED: &[(u64, &str)] = &[
     ),
     (10_000_000_325_566, "simulator: an erasure took a step for each of more than a hundred objects"),
     (10_000_000_501_431, "simulator: it expected a lost batch that an old disk had brought back to a stopped host"),
-    (10_001_000_009_205, "simulator: it applied a returning host's erasure to records that had arrived after its end"),
+    (
+        10_001_000_009_205,
+        "simulator: it applied a returning host's erasure to records that had arrived just as it ended",
+    ),
 ];

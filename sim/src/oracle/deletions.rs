@@ -1,7 +1,7 @@
 //! Checks delete requests: a node confirms a request only when it is durable, no node forgets it afterwards, a
 //! cancelled request stays cancelled, and after convergence all members know all requests.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use logmesh_protocol::deletion::{Deletion, DeletionId, DeletionTable};
@@ -15,6 +15,8 @@ use crate::network::nanos;
 #[derive(Debug, Default)]
 pub(crate) struct Deletions {
     pub(crate) asked: BTreeMap<DeletionId, Asked>,
+    /// When each batch since the first request was accepted.
+    accepted: BTreeMap<BatchId, u64>,
     /// The requests on each disk at the last check, and whether each was cancelled. Indexed by slot.
     known: BTreeMap<u16, BTreeMap<DeletionId, bool>>,
 }
@@ -25,10 +27,8 @@ pub(crate) struct Asked {
     pub(crate) row: Deletion,
     /// The simulation time of the request.
     pub(crate) at: u64,
-    /// Whether the mesh has forgotten the row to make room.
-    pub(crate) is_forgotten: bool,
-    /// The batches that were accepted after that.
-    pub(crate) later: BTreeSet<BatchId>,
+    /// When the mesh forgot the row to make room.
+    pub(crate) forgotten_at: Option<u64>,
     /// Slots of the disks that have the request, and the simulation time since when.
     disks: BTreeMap<u16, u64>,
     /// Slots of the disks that have the cancellation of the request, and since when.
@@ -44,15 +44,21 @@ impl Deletions {
     /// Records a request or its cancellation.
     pub(crate) fn ask(&mut self, row: &Deletion, at: u64) {
         let lasting = Deletion { is_cancelled: false, ..row.clone() };
-        let new = || Asked {
-            row: lasting,
-            at,
-            is_forgotten: false,
-            later: BTreeSet::new(),
-            disks: BTreeMap::new(),
-            cancelled_on: BTreeMap::new(),
-        };
+        let new =
+            || Asked { row: lasting, at, forgotten_at: None, disks: BTreeMap::new(), cancelled_on: BTreeMap::new() };
         self.asked.entry(row.id()).or_insert_with(new);
+    }
+
+    /// Records that a host has accepted a batch.
+    pub(crate) fn on_accepted(&mut self, batch: BatchId, at: u64) {
+        self.accepted.extend((!self.is_empty()).then_some((batch, at)));
+    }
+
+    /// Returns whether a batch came after an erasure, and too late for the host that ended the erasure to learn of it.
+    pub(crate) fn is_after_end(&self, batch: BatchId, erasure: DeletionId) -> bool {
+        self.asked.get(&erasure).zip(self.accepted.get(&batch)).is_some_and(|(asked, at)| {
+            asked.at < *at && asked.forgotten_at.is_some_and(|end| end < at + nanos(SPREAD_TIME))
+        })
     }
 
     /// Records that a disk was erased.
@@ -78,7 +84,7 @@ impl Deletions {
         let is_over = |row: &Deletion| row.expires(config.retention, config.clock_skew_max) <= latest;
         for (id, was_cancelled) in self.known.remove(&slot).unwrap_or_default() {
             // Excuse: "The number of requests is limited, and so is the number of erased ones that still hide late records."
-            let is_over = self.asked.get(&id).is_some_and(|asked| asked.is_forgotten || is_over(&asked.row));
+            let is_over = self.asked.get(&id).is_some_and(|asked| asked.forgotten_at.is_some() || is_over(&asked.row));
             match table.row(id) {
                 None if !is_over => {
                     return Some(format!("deletions are not forgotten: {:?} has forgotten {id}", host.id));
@@ -114,7 +120,7 @@ impl Deletions {
             asked.cancelled_on.is_empty() && asked.row.expires(config.retention, config.clock_skew_max) > latest
         };
         let mut earlier =
-            self.asked.iter().filter(|(_, asked)| applies(asked) && !asked.is_forgotten && is_earlier(asked));
+            self.asked.iter().filter(|(_, asked)| applies(asked) && asked.forgotten_at.is_none() && is_earlier(asked));
         earlier.find(|(id, _)| table.row(**id).is_none()).map(|(id, _)| *id)
     }
 
@@ -123,7 +129,9 @@ impl Deletions {
     pub(crate) fn check_converged(&self, host: &Host, latest: Timestamp) -> Option<String> {
         let table = host.replica.as_ref()?.deletions();
         let config = &host.config;
-        for (id, asked) in self.asked.iter().filter(|(_, asked)| !asked.disks.is_empty() && !asked.is_forgotten) {
+        for (id, asked) in
+            self.asked.iter().filter(|(_, asked)| !asked.disks.is_empty() && asked.forgotten_at.is_none())
+        {
             let is_over = asked.row.expires(config.retention, config.clock_skew_max) <= latest;
             match table.row(*id) {
                 None if !is_over => {

@@ -249,7 +249,10 @@ impl World {
                 self.schedule(wait, ScheduledEvent::DiskTaskDone { slot: slot_of(id), boot, work: Box::new(work) });
             }
             Action::Write(bytes) => return self.begin_write(id, bytes),
-            Action::Assigned(ticket, segment, seq, batch) => self.oracle.on_assigned(id, ticket, (segment, seq), batch),
+            Action::Assigned(ticket, segment, seq, batch) => {
+                self.oracle.deletions.on_accepted(batch, self.nanos);
+                self.oracle.on_assigned(id, ticket, (segment, seq), batch);
+            }
             Action::Acknowledged(ticket, copies) => return self.on_acknowledged(id, ticket, copies),
             Action::Refused(ticket) => self.on_refused(id, ticket),
             Action::Announced(said) => {

@@ -19,7 +19,7 @@ impl World {
         let asked = &self.oracle.deletions.asked;
         let is_new = |(id, row): &(DeletionId, &Deletion)| row.is_erasure() && !asked.contains_key(id);
         let ordered: Vec<_> = replica.deletions().entries().filter(is_new).map(|(_, row)| row.clone()).collect();
-        let is_kept = |id: &DeletionId| asked.get(id).is_some_and(|asked| !asked.is_forgotten);
+        let is_kept = |id: &DeletionId| asked.get(id).is_some_and(|asked| asked.forgotten_at.is_none());
         let forgotten: Vec<_> = replica.forgotten_deletions().filter(is_kept).collect();
         let early = ordered.iter().filter_map(|row| self.check_ordered(replica, row));
         let broken: Vec<_> =
@@ -30,7 +30,7 @@ impl World {
             self.erasures.rows.push(row);
         }
         for id in forgotten {
-            self.oracle.deletions.asked.entry(id).and_modify(|asked| asked.is_forgotten = true);
+            self.oracle.deletions.asked.entry(id).and_modify(|asked| asked.forgotten_at = Some(self.nanos));
         }
     }
 

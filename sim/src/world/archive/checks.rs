@@ -112,7 +112,7 @@ impl World {
         let is_stranger = |upload: &Upload| self.bucket.unawaited.contains(&(erasure, upload.host));
         // A host that was away still has the row, and cannot know of records that have arrived since its end.
         // Excuse: "and so is the number of erased ones that still hide late records."
-        let is_late = self.oracle.deletions.asked.get(&erasure).is_some_and(|asked| asked.later.contains(&batch.id));
+        let is_late = self.oracle.deletions.is_after_end(batch.id, erasure);
         let mut uploads = self.bucket.uploads.get(&(batch.segment, batch.seq)).into_iter().flatten();
         uploads.any(|upload| !upload.known.contains(&erasure) && (is_stranger(upload) || is_late))
     }
