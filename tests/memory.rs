@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Range;
+use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
@@ -139,16 +140,13 @@ fn a_search_does_not_compile_the_selectors_of_other_saved_fields() {
 fn the_threads_that_serve_http_compile_no_query() {
     let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(2, BUDGET);
-    // Threads for blocking work have the same name, but start later.
-    let ticks = |node: &Node| -> u64 {
-        let tasks = fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap().flatten();
-        let stats = tasks.filter_map(|task| fs::read_to_string(task.path().join("stat")).ok());
-        let field = |stat: &str, at| stat.split(' ').nth(at).unwrap().parse::<u64>().unwrap();
-        let threads = stats.filter(|stat| stat.contains("(tokio-")).map(|stat| (field(&stat, 0), field(&stat, 13)));
-        BTreeMap::from_iter(threads).values().take(std::thread::available_parallelism().unwrap().get()).sum()
-    };
-    let seconds = || Vec::from_iter(mesh.nodes.iter().map(|node| [ticks(node) as f64 / 100.0, node.cpu_seconds()]));
     push(&mesh.nodes[1], ["a line".to_owned()].into_iter());
+    let threads = Vec::from_iter(mesh.nodes.iter().map(serving_threads));
+    let user_seconds = |task: &PathBuf| {
+        fs::read_to_string(task.join("stat")).unwrap().split(' ').nth(13).unwrap().parse::<f64>().unwrap() / 100.0
+    };
+    let of_node = |at: usize| [threads[at].iter().map(user_seconds).sum(), mesh.nodes[at].cpu_seconds()];
+    let seconds = || [0, 1].map(of_node);
     let before = seconds();
     assert_eq!(
         mesh.client(0).get_with("/logmesh/v1/search", &[("query", &heavy_selector(0..10))]).unwrap().status,
@@ -196,6 +194,20 @@ fn a_cut_list_is_incomplete_on_every_node() {
         assert_eq!(client.json(PODS)["data"][0], "0".repeat(1000));
         assert!(client.get("/loki/api/v1/labels").unwrap().is_complete());
     }
+}
+
+/// Returns the threads that requests wake. Threads for blocking work have the same name, and can swap roles with them.
+fn serving_threads(node: &Node) -> Vec<PathBuf> {
+    let wakes = |task: &PathBuf| {
+        let status = fs::read_to_string(task.join("status")).unwrap_or_default();
+        status.lines().filter_map(|line| line.split_once("ctxt_switches:")?.1.trim().parse::<u64>().ok()).sum::<u64>()
+    };
+    let tasks = fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap().flatten().map(|task| task.path());
+    let (mut tasks, client) = (BTreeMap::from_iter(tasks.map(|task| (task.clone(), wakes(&task)))), node.client());
+    (0..300).for_each(|_| assert_eq!(client.get("/live").unwrap().status, 200));
+    tasks.retain(|task, before| wakes(task) > *before + 30);
+    assert!(!tasks.is_empty());
+    tasks.into_keys().collect()
 }
 
 /// Sends a GET request within the bounds of [`bounded`].
