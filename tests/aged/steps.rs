@@ -216,8 +216,8 @@ const READY_TIME_MAX: Duration = Duration::from_secs(5);
 const IDLE_PERCENT_MAX: f64 = 1.0;
 /// The time after the last request from which a node counts as idle.
 const IDLE_AFTER: Duration = Duration::from_secs(5);
-/// Two rounds of repair.
-const IDLE_TIME: Duration = Duration::from_secs(20);
+/// Includes the jobs that run once a minute. Linux counts CPU time in steps of a sixtieth of the limit then.
+const IDLE_TIME: Duration = Duration::from_secs(60);
 const UNSUMMARIZED: &str = "logmesh_store_unsummarized_segments";
 const UNINDEXED: &str = "logmesh_store_unindexed_hours";
 const DROPPED: &str = "logmesh_dropped_segments_total";
