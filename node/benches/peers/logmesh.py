@@ -56,10 +56,13 @@ class Logmesh(Server):
             time.sleep(0.5)
             return sum(map(int, re.findall(rb"\nlogmesh_store_un[a-z]+ed_\w+ (\d+)", self.get("/metrics")[2])))
 
+        def wait_for_fewer(count: int) -> None:
+            wait_until("the store coalesces or indexes", lambda: count_waiting() < count)
+
         self.settle()
         # A large store takes hours, so only a standstill times out.
         while waiting := count_waiting():
-            wait_until("the store coalesces or indexes", lambda: count_waiting() < waiting)
+            wait_for_fewer(waiting)
 
     def disk_bytes(self) -> int:
         """Returns the size of the data directory, once the node has deleted the unsealed copies."""

@@ -1,4 +1,4 @@
-//! Joins some [slices](crate::slices) of an extent to a partial header, in which the other blocks have no streams.
+//! Joins some [slices] of an extent to a partial header, in which the other blocks have no streams.
 
 use std::hash::BuildHasher;
 use std::ops::{Range, RangeInclusive};
