@@ -32,6 +32,16 @@ fn a_request_of_1_gib_gets_a_413() {
 }
 
 #[test]
+fn a_client_that_is_still_sending_gets_its_refusal() {
+    let _turn = Weight::Light.turn();
+    let (mesh, body) = (Mesh::start(1, &[]), vec![b' '; 16 << 20]);
+    for (path, status) in [("/logmesh/v1/dashboard", 413), ("/loki/api/v1/pushes", 404), ("/ready", 405)] {
+        let reply = mesh.client(0).post(path, &[("content-type", "application/json")], &body);
+        assert_eq!(reply.unwrap().status, status, "{path}");
+    }
+}
+
+#[test]
 fn a_decompression_bomb_gets_a_413() {
     let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, &[]);

@@ -16,10 +16,10 @@ use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::mesh::Join;
 use tracing::warn;
 
+use super::audit;
 use super::caller::{Caller, named_tenants};
 use super::connections::count_as_idle;
 use super::refusal::Refused;
-use super::{audit, body};
 use crate::app::{App, SharedApp};
 use crate::auth::{Auth, Denied, FAILURES_MAX, Grant, PERIOD, Rule, StoredToken, TOKEN_ROWS, Token};
 
@@ -91,14 +91,12 @@ pub(super) async fn check(State((app, rule)): State<(SharedApp, Rule)>, request:
     let caller = match auth.authenticate(&app, &parts, address, rule).await {
         Ok(grant) => Caller::new(Arc::new(grant), &parts),
         Err(refused) => {
-            body::discard_later(body);
             count_as_idle(&parts);
             return challenge(refused, &parts.headers);
         }
     };
     let entry = audit::Entry::begin(auth, (&caller, address), rule, &parts);
     let response = if let Err(denied) = caller.grant().check(rule) {
-        body::discard_later(body);
         Refused::from(denied).into_response()
     } else {
         parts.extensions.insert(caller.clone());

@@ -45,10 +45,7 @@ pub(crate) async fn read(
         if read.len() + piece.len() > reserved {
             reserved = read.len() + piece.len().max(read.len().min(BUDGET_STEP));
             let began = Instant::now();
-            if let Err(exhausted) = share.grow(2 * reserved).await {
-                tokio::spawn(discard_stream(stream));
-                return Err(exhausted.into());
-            }
+            share.grow(2 * reserved).await?;
             // The client could not send while its push waited for memory.
             pace.second_ends += began.elapsed();
         }
@@ -98,11 +95,6 @@ pub(super) async fn read_form(body: Body, bytes_max: usize) -> Result<Bytes, Ref
         let sentence = format!("the form is larger than {bytes_max} bytes, or broke off");
         Refused::new(StatusCode::PAYLOAD_TOO_LARGE, sentence)
     })
-}
-
-/// Discards the body of a request that was refused unread. Does not delay the response.
-pub(super) fn discard_later(body: Body) {
-    tokio::spawn(discard_stream(body.into_data_stream()));
 }
 
 /// Reads and discards the rest of a body for a while, because many clients read the response only after they have sent

@@ -67,13 +67,7 @@ pub(super) async fn report(State(app): State<SharedApp>, request: Request) -> Re
 /// `POST /logmesh/v1/forward/batches`
 pub(super) async fn batches(State(app): State<SharedApp>, request: Request) -> Result<Json<Answer>, Refused> {
     let (parts, body) = request.into_parts();
-    let turn = match identify(&app, &parts).and_then(|identity| Turn::begin(&app, identity)) {
-        Ok(turn) => turn,
-        Err(refused) => {
-            body::discard_later(body);
-            return Err(refused);
-        }
-    };
+    let turn = Turn::begin(&app, identify(&app, &parts)?)?;
     let mut share = app.intake.share();
     let body = body::read(&parts.headers, body, batches::BODY_BYTES_MAX, &mut share).await?;
     app.metrics.on_body(batches::PROTOCOL, body.len());

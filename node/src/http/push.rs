@@ -122,13 +122,7 @@ impl<'a> Push<'a> {
             return Err(Refused::bad_request(format!("parameter copies: {copies} is not between 1 and {copies_max}")));
         }
         let strict_copies = params.flag("strict")?.then_some(copies);
-        let mut admitted = match app.intake.admit(Delivery { copies, is_answered: true, ..delivery }) {
-            Ok(admitted) => admitted,
-            Err(error) => {
-                body::discard_later(body);
-                return Err(error.into());
-            }
-        };
+        let mut admitted = app.intake.admit(Delivery { copies, is_answered: true, ..delivery })?;
         let body = body::read(&parts.headers, body, app.config.limits.body_bytes_max, &mut admitted.share).await?;
         app.metrics.on_body(protocol, body.len());
         let encoding = header(&parts.headers, CONTENT_ENCODING).map(str::to_owned);

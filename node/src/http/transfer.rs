@@ -16,7 +16,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_store::object::{self, Footer, Name};
 use tokio::time::timeout;
 
-use super::body::{discard_later, read_form};
+use super::body::read_form;
 use super::caller::Caller;
 use super::changes::uncancelled;
 use super::params::Params;
@@ -98,7 +98,6 @@ pub(super) async fn restore_object(State(app): State<SharedApp>, uri: Uri, body:
 /// Reads a body that announces its size, and may take long.
 async fn read_whole(body: Body, bytes_max: u64) -> Result<Bytes, Refused> {
     let Some(length) = body.size_hint().exact().filter(|length| *length <= bytes_max) else {
-        discard_later(body);
         let sentence = format!("the body needs a Content-Length of at most {bytes_max} bytes");
         return Err(Refused::new(StatusCode::PAYLOAD_TOO_LARGE, sentence));
     };
