@@ -20,12 +20,13 @@ CLEANUP_PUSHES_MIN = 64
 
 class Logmesh(Server):
     name = "Logmesh"
+    may_be_incomplete = False
 
-    def __init__(self, binary: Path, data: Path) -> None:
-        port = free_port()
-        addresses = ["--http", f"127.0.0.1:{port}", "--mesh", f"127.0.0.1:{free_port()}"]
+    def __init__(self, binary: Path, data: Path, *options: str) -> None:
+        port, self.mesh = free_port(), f"127.0.0.1:{free_port()}"
+        addresses = ["--http", f"127.0.0.1:{port}", "--mesh", self.mesh]
         settings = {"LOGMESH_STORE_SEAL_AFTER_QUIET": "1s", "LOGMESH_LOG": "error"}
-        super().__init__([str(binary), "run", "--data", str(data), *addresses], port, data, settings)
+        super().__init__([str(binary), "run", "--data", str(data), *addresses, *options], port, data, settings)
         self.cleanup_deadline = 0.0
         self.wait_ready("/ready")
 
@@ -98,6 +99,6 @@ class Logmesh(Server):
     def ask_completely(self, path: str) -> tuple[float, Any]:
         """Returns the time and the data of an answer of Loki's API. Fails if it is incomplete."""
         seconds, response, body = self.get(f"/loki/api/v1/{path}")
-        if response.getheader("Logmesh-Complete") != "true":
+        if response.getheader("Logmesh-Complete") != "true" and not self.may_be_incomplete:
             raise Refused("the answer is incomplete")
         return seconds, json.loads(body)["data"]

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
+from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from urllib.parse import urlencode
@@ -26,6 +27,7 @@ from baseline import Baseline
 from cases import Query, as_list
 from logmesh import Logmesh
 from logs import HOUR, Logs, generate
+from members import Members
 from report import Report, Row, Target
 from system import Server, System
 from timing import RUNS, Timing, measure_in_turns
@@ -36,6 +38,7 @@ TARGETS = {
     "reading": Target("questions that read lines", "ms", 1.5, 0.5, slack=5),
     "cpu": Target("CPU time to store", "s", 0.5, 0.3),
     "disk": Target("disk", "MB", 0.8, 0.6),
+    "mesh": Target("CPU time of three members, against one node", "ms", 2, slack=20),
 }
 DAY = 24 * HOUR
 MILLIONS_PER_DAY = 1000
@@ -72,9 +75,11 @@ class Cluster(Logs):
             # Seeds that differ by a multiple of 65,536 have the same hosts.
             options = ["--seed", str(at << 16), "--clients", "1", "--to", system.push_url]
             signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
-            generate(binary, "cluster", self.size // count, range(borders[at], borders[at + 1]), *options)
-            progress.write_text(json.dumps([at + 1, seconds + system.cpu_seconds()]))
-            signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+            try:
+                generate(binary, "cluster", self.size // count, range(borders[at], borders[at + 1]), *options)
+                progress.write_text(json.dumps([at + 1, seconds + system.cpu_seconds()]))
+            finally:
+                signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
         system.settle_fully()
         seconds += system.cpu_seconds() if sent < count else 0
         progress.write_text(json.dumps([count, seconds]))
@@ -98,6 +103,7 @@ def main() -> int:
     parser.add_argument("--keep", type=Path, help="keep the stores here, and go on with them within a day")
     parser.add_argument("--busy", type=float, default=100, help="millions of records at a billion a day, or 0")
     parser.add_argument("--quiet", type=float, default=6, help="millions of records in 29 days, or 0")
+    parser.add_argument("--mesh", type=float, default=30, help="millions of busy records for three members, or 0")
     arguments = parser.parse_args()
     # An exit stops the systems and deletes their files.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
@@ -112,6 +118,10 @@ def main() -> int:
                     kind.name: partial(kind, binary, logs.directory / kind.name) for kind, binary in binaries.items()
                 }
                 compare(binaries[Logmesh], logs, starts, table)
+    if millions := arguments.mesh:
+        with TemporaryDirectory(prefix="cluster-", dir=arguments.directory) as temporary:
+            directory = (arguments.keep or Path(temporary)) / f"busy-{millions:g}M"
+            compare_mesh(binaries[Logmesh], Cluster(directory, millions, millions / MILLIONS_PER_DAY * DAY), table)
     table.finish()
     return 1 if table.problems else 0
 
@@ -125,9 +135,7 @@ def compare(binary: Path, logs: Cluster, starts: dict[str, Callable[[], Server]]
             disk[name] = Server.disk_bytes(system) / 1e6
     for key, values in [("cpu", cpu), ("disk", disk)]:
         table.add(Row(logs.directory.name, TARGETS[key].name, TARGETS[key], values, False))
-    listed = tomllib.loads(Path(__file__).with_suffix(".toml").read_text())
-    questions = [(TARGETS[key], Query(**query)) for key, queries in listed.items() for query in queries]
-    questions = [(target, replace(query, step=query.step * logs.step)) for target, query in questions]
+    questions = questions_about(logs)
     with ExitStack() as stack:
         systems = [stack.enter_context(closing(start())) for start in starts.values()]
         logs.choose_values(systems[0])
@@ -137,6 +145,34 @@ def compare(binary: Path, logs: Cluster, starts: dict[str, Callable[[], Server]]
     for target, query in questions:
         timings = {name: ask_cold(start, logs, query) for name, start in starts.items()}
         add_row(table, f"{logs.directory.name}, cold", target, query, timings)
+
+
+def compare_mesh(binary: Path, logs: Cluster, table: Report) -> None:
+    """Also measures the first run of each question, because a coordinator remembers which entries it has compared."""
+    for kind in (Logmesh, Members):
+        with closing(kind(binary, logs.directory / kind.name)) as system:
+            logs.store(binary, system)
+            system.stop()
+    for state in ("three members", "one dead"):
+        with (
+            closing(Logmesh(binary, logs.directory / Logmesh.name)) as one,
+            closing(Members(binary, logs.directory / Members.name)) as mesh,
+        ):
+            logs.choose_values(one)
+            logs.choose_values(mesh)
+            if state == "one dead":
+                mesh.kill_one()
+            for (_, query), (name, runs) in product(questions_about(logs), [(f"{state}, first", 1), (state, RUNS)]):
+                timings = measure_in_turns({one: [query.logql], mesh: [query.logql]}, logs, query, runs)
+                alone, together = (timings[system.name].cpu_milliseconds for system in (one, mesh))
+                table.add(Row(name, query.name, TARGETS["mesh"], {Logmesh.name: together}, query.held_out, alone))
+                check_answers(table, name, query, timings)
+
+
+def questions_about(logs: Cluster) -> list[tuple[Target, Query]]:
+    listed = tomllib.loads(Path(__file__).with_suffix(".toml").read_text())
+    questions = [(TARGETS[key], Query(**query)) for key, queries in listed.items() for query in queries]
+    return [(target, replace(query, step=query.step * logs.step)) for target, query in questions]
 
 
 def ask_cold(start: Callable[[], Server], logs: Logs, query: Query) -> Timing:
@@ -156,6 +192,10 @@ def spellings(system: System, query: Query) -> list[str]:
 
 def add_row(table: Report, kind: str, target: Target, query: Query, timings: dict[str, Timing]) -> None:
     table.add(Row(kind, query.name, target, {name: it.milliseconds for name, it in timings.items()}, query.held_out))
+    check_answers(table, kind, query, timings)
+
+
+def check_answers(table: Report, kind: str, query: Query, timings: dict[str, Timing]) -> None:
     for name, timing in timings.items():
         ours = timings[Logmesh.name].answer or {}
         differences = [difference(query, text, ours, theirs) for text, theirs in timing.answers.items()]
