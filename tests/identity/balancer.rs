@@ -79,6 +79,38 @@ fn new_entries_with_coarse_times_are_compared_without_reading_sealed_data() {
     assert_eq!([compared[0], compared[3], compared[4]], [[0, 0, 3_000], [3_000, 0, 0], [3_000, 0, 0]]);
 }
 
+#[test]
+fn an_indexed_hour_is_compared_only_where_it_has_repeats_or_late_entries() {
+    let _turn = Weight::Heavy.turn();
+    let mut model = Model::start(SEAL_SOON);
+    for node in 0..3 {
+        let run = |pod: u64| model.run(pod, (node as u64..30).step_by(3).map(|at| at * SECOND + pod.pow(3)));
+        let retried = model.run(7, [SECOND + 343].into_iter());
+        model.push(node, &Vec::from_iter((0..300).flat_map(run).chain(retried)));
+    }
+    model.mesh.wait_converged(LONG_TIMEOUT);
+    model.wait_sealed();
+    // A stop saves the summaries, and a start indexes at once.
+    for node in &mut model.mesh.nodes {
+        node.terminate();
+        node.restart();
+        let is_indexed = || node.client().metric("logmesh_store_unindexed_windows") == Some(0.0);
+        eventually(LONG_TIMEOUT, "the hour is indexed", || is_indexed().then_some(()));
+    }
+    model.mesh.wait_met();
+    model.mesh.wait_converged(LONG_TIMEOUT);
+    let compares_few = |model: &Model| {
+        let compared = model.compared();
+        assert!((1..300).contains(&compared[1]), "{compared:?}");
+    };
+    compares_few(&model);
+    model.push(1, &model.run(9, [729, 1, 40 * SECOND].into_iter()));
+    compares_few(&model);
+    (0..3).for_each(|node| model.check(node, (20, 20), "-"));
+    assert!(model.mesh.nodes[2].terminate().success());
+    compares_few(&model);
+}
+
 /// The property. `SEED` repeats a run.
 #[test]
 fn any_pushes_and_retries_count_once() {

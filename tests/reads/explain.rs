@@ -36,6 +36,18 @@ fn a_query_says_what_each_node_has_skipped_and_read() {
 }
 
 #[test]
+fn a_query_counts_its_reads_from_files() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start(1, &[SEAL_SOON]);
+    fill(&[mesh.client(0)]);
+    mesh.nodes[0].terminate();
+    mesh.nodes[0].restart();
+    let explained = explain(&mesh.client(0), r#"sum(count_over_time({team=~".+"} |= "checkout" [9h]))"#);
+    assert!(sum(&explained, "/disk/reads") >= 6, "{explained}");
+    assert!(sum(&explained, "/disk/bytes") > sum(&explained, "/block_bytes_read"), "{explained}");
+}
+
+#[test]
 fn an_explanation_tells_nothing_about_hidden_streams() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[SEAL_SOON, ("LOGMESH_HTTP_AUTH", "tokens")]);

@@ -115,7 +115,7 @@ const SOURCES: &str = "node/store/src";
 
 /// The layers with their modules, the lowest first. A module may use only those before it.
 const LAYERS: &[(&str, &str)] = &[
-    ("basics", "settings cores stats keys options directory disk error"),
+    ("basics", "settings cores reads stats keys options directory disk error"),
     (
         "encoding",
         "columns sort_rows block spans twins tally sections layout header escaped_rows batch notes row_order searchable old

@@ -69,6 +69,8 @@ pub struct ScanReport {
     pub lines_rebuilt: u64,
     /// The size of the lines that were searched one by one, because they are not sealed yet.
     pub unsealed_bytes: u64,
+    /// The reads from the files of the node.
+    pub disk: DiskTraffic,
     /// The requests to the archive.
     pub archive: ArchiveTraffic,
     /// The use of the aggregates of earlier queries.
@@ -85,6 +87,16 @@ pub struct CacheUse {
     pub reused_seconds: u64,
     /// The length of the times whose records were read.
     pub scanned_seconds: u64,
+}
+
+/// The reads of a node from its files, for one query. The page cache may have served them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DiskTraffic {
+    /// Reads of blocks, headers, ledgers and indexes.
+    pub reads: u64,
+    /// Their total size.
+    pub bytes: u64,
 }
 
 /// The requests of a node to the archive, for one query.
@@ -146,6 +158,16 @@ impl Explanation {
         scan.report.iter().for_each(|report| known.report.get_or_insert_default().add(report));
     }
 
+    /// Adds only the reads from disks of another scan, which has prepared this one.
+    pub fn add_reads(&mut self, other: &Self) {
+        for NodeScan { node, report, .. } in &other.nodes {
+            let report = report.as_ref().map(|report| ScanReport { disk: report.disk, ..ScanReport::default() });
+            if self.nodes.iter().any(|own| own.node == *node) {
+                self.add_node(NodeScan { node: node.clone(), seconds: 0.0, report });
+            }
+        }
+    }
+
     /// Returns the sum of the reports of all nodes.
     pub fn total(&self) -> ScanReport {
         let mut total = ScanReport::default();
@@ -170,6 +192,8 @@ impl ScanReport {
             (&mut self.block_bytes_read, other.block_bytes_read),
             (&mut self.lines_rebuilt, other.lines_rebuilt),
             (&mut self.unsealed_bytes, other.unsealed_bytes),
+            (&mut self.disk.reads, other.disk.reads),
+            (&mut self.disk.bytes, other.disk.bytes),
             (&mut self.archive.requests, other.archive.requests),
             (&mut self.archive.bytes, other.archive.bytes),
             (&mut self.cache.reused_seconds, other.cache.reused_seconds),

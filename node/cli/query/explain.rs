@@ -45,6 +45,7 @@ fn summary(total: &ScanReport, QueryStages { queue, survey, scan, merge }: Query
         ("columns read", list(columns)),
         ("lines rebuilt", counted(total.lines_rebuilt, "from all columns")),
         ("not sealed yet", format!("{}, searched line by line", human_bytes(total.unsealed_bytes))),
+        ("disk", counted(total.disk.reads, &format!("reads of {}", human_bytes(total.disk.bytes)))),
         ("archive", counted(total.archive.requests, &format!("requests for {}", human_bytes(total.archive.bytes)))),
         ("time", list(stages.iter().map(|(seconds, stage)| format!("{stage} {}", milliseconds(*seconds))))),
     ];

@@ -190,6 +190,11 @@ impl Pipeline {
         labels::raw_pairs(metadata).any(|(name, _)| self.wanted_metadata.may_depend_on(name))
     }
 
+    /// Returns whether the stages or their caller may depend on a label of the stream.
+    pub(crate) fn needs_label(&self, name: &str) -> bool {
+        self.wanted.may_depend_on(name.as_bytes())
+    }
+
     /// Replaces `pairs` by the part of a row's metadata that the stages and their caller need.
     pub(crate) fn set_metadata(&self, pairs: &mut Pairs, stream: &Labels, metadata: &[u8]) {
         pairs.set_wanted_metadata(stream, metadata, &self.wanted_metadata);

@@ -47,6 +47,11 @@ impl StreamMatcher {
         equal.map(|matcher| (matcher.name.as_str(), matcher.value.as_str())).collect()
     }
 
+    /// Returns whether the selector tests a label.
+    pub fn needs_label(&self, name: &str) -> bool {
+        self.tests.iter().any(|test| test.name == name)
+    }
+
     /// Returns the selector.
     pub fn selector(&self) -> &Selector {
         &self.selector

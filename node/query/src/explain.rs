@@ -1,6 +1,6 @@
 //! Lets a query explain itself: converts the details of scans, carries them between nodes, and adds hints.
 
-use logmesh_api::explain::{ArchiveTraffic, CacheUse, Explanation, ScanReport, ScanStages, SkippedBlocks};
+use logmesh_api::explain::{ArchiveTraffic, CacheUse, DiskTraffic, Explanation, ScanReport, ScanStages, SkippedBlocks};
 use logmesh_store::ScanDetails;
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +38,7 @@ pub(super) fn report_of(details: ScanDetails) -> ScanReport {
         columns: details.columns,
         lines_rebuilt: details.lines_rebuilt,
         unsealed_bytes: details.unsealed_bytes,
+        disk: DiskTraffic::default(),
         archive: ArchiveTraffic::default(),
         cache: CacheUse::default(),
         seconds: ScanStages {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use logmesh_api::explain::ArchiveTraffic;
+use logmesh_api::explain::{ArchiveTraffic, DiskTraffic};
 use logmesh_logql::{Budget, EvalError};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::{LocalScan, ScanOrder, Selection};
@@ -16,7 +16,7 @@ use logmesh_protocol::seq_set::SeqSet;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::limits::Limiter;
 use logmesh_runtime::mesh::Mesh;
-use logmesh_store::{Foreign, Store};
+use logmesh_store::{Foreign, Reads, Store};
 use logmesh_template::Interrupt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
 use tracing::warn;
@@ -37,7 +37,7 @@ use crate::archive::Archive;
 #[derive(Clone)]
 pub struct Local {
     mesh: Mesh,
-    store: Store,
+    pub(super) store: Store,
     /// The limits for scans of the store.
     stored: Arc<Lane>,
     /// Scans of the archive have their own limits, so that a slow bucket delays no other scan.
@@ -319,7 +319,7 @@ impl Local {
         let run = workers::spawn_scan(move || {
             let (store, scope, masks, readers) = (&store, &scope, &*masks, &readers);
             let context = Context { store, scope, masks, cancelled: &cancelled, readers, now: Clock::timestamp() };
-            let run = || cache.run(&context, work, selection);
+            let run = || with_reads(|| cache.run(&context, work, selection));
             let answer = std::panic::catch_unwind(AssertUnwindSafe(run));
             counts.running.fetch_sub(1, Ordering::Relaxed);
             counts.cancelled.fetch_add(u64::from(cancelled.is_raised() && !postponed.is_raised()), Ordering::Relaxed);
@@ -353,6 +353,14 @@ impl Local {
             self.mesh.tell(input).await;
         }
     }
+}
+
+/// Runs a scan, and adds its reads to its report.
+fn with_reads(scan: impl FnOnce() -> Result<Scanned, String>) -> Result<Scanned, String> {
+    let (scanned, Reads { count, bytes }) = Reads::of(scan);
+    let mut scanned = scanned?;
+    scanned.report.get_or_insert_default().scan.disk = DiskTraffic { reads: count, bytes };
+    Ok(scanned)
 }
 
 fn is_crowded(answer: &Answer) -> bool {

@@ -7,6 +7,7 @@ mod compare;
 mod comparison;
 mod comparisons;
 mod footprints;
+mod indexed;
 mod messages;
 mod moved;
 mod old;
@@ -17,9 +18,11 @@ mod unshared;
 
 use std::collections::BTreeSet;
 
+use logmesh_api::explain::Explanation;
 use logmesh_logql::{Part, Partial, Repeated, Source};
 use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::member::MemberRow;
+use logmesh_protocol::query::Completeness;
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::announce::FOOTPRINTS;
@@ -108,7 +111,8 @@ pub(super) async fn search_and_scan(
         }
         let mut results = service.scan(&found.scope.moving(Moving::Compares), work.clone()).await?;
         if !results.reading.has_moved() || attempt == ATTEMPTS_MAX {
-            found.warning(&results.sharing).into_iter().for_each(|why| results.completeness.note_unsure(why));
+            found.warn(&results.sharing, &mut results.completeness);
+            results.explanation.add_reads(&found.explanation);
             compare_parts(service, scope, part, &mut results).await;
             return Ok((found.rows, results));
         }
@@ -125,7 +129,8 @@ pub(super) async fn search_and_scan(
 /// Call this before the scan of `part`. In the opposite order, the search could find entries that arrived after the scan,
 /// and their number would be subtracted from a result that does not include them.
 async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Found {
-    let mut found = Found { scope: scope.clone(), rows: None, searched: Searched::All, has_failed: false };
+    let (is_mirrored, rows, has_failed, explanation) = Default::default();
+    let mut found = Found { scope: scope.clone(), is_mirrored, rows, searched: Searched::All, has_failed, explanation };
     if part.sources().is_empty() {
         return found;
     }
@@ -140,7 +145,7 @@ async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Found {
     });
     let (has_released, is_mirrored) = placement.await.unwrap_or_default();
     let shares_streams = has_released || reads_archive;
-    found.scope.reading = Reading::steady(false);
+    (found.scope.reading, found.is_mirrored) = (Reading::steady(false), is_mirrored);
     found.search(service, part, shares_streams).await;
     if found.searched > Searched::All && (has_released && is_mirrored || reads_archive) {
         found.scope.reading = Reading::steady(true);
@@ -153,10 +158,13 @@ async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Found {
 struct Found {
     /// The scope with which the query must scan, so that each node reads what it has read for the search.
     scope: Scope,
+    /// Whether each member has a copy of all records.
+    is_mirrored: bool,
     rows: Option<Rows>,
     searched: Searched,
     /// Whether a scan of the search has failed.
     has_failed: bool,
+    explanation: Explanation,
 }
 
 /// How far a search has come. Later values are worse.
@@ -170,12 +178,15 @@ enum Searched {
 }
 
 impl Found {
-    fn warning(&self, sharing: &Sharing) -> Option<&'static str> {
+    fn warn(&self, sharing: &Sharing, said: &mut Completeness) {
         match self.searched {
-            Searched::All | Searched::TooManyEntries => {
-                (self.has_failed && sharing.is_possible()).then_some(NOT_COMPARED)
+            Searched::TooManyRepeated => said.note_unsure(TOO_MANY_REPEATED),
+            Searched::All | Searched::TooManyEntries if self.has_failed && sharing.is_possible() => {
+                said.note_unsure(NOT_COMPARED)
             }
-            Searched::TooManyRepeated => Some(TOO_MANY_REPEATED),
+            // The answer has all records, and none is known to count twice.
+            Searched::TooManyEntries => _ = said.notices.insert(TOO_MANY_ENTRIES.to_owned()),
+            Searched::All => {}
         }
     }
 
@@ -183,7 +194,10 @@ impl Found {
         let (mut repeated, erasures) = (Repeated::default(), service.erasures());
         (self.searched, self.has_failed) = (Searched::All, false);
         for source in part.sources() {
-            let searched = add(service, (&self.scope, shares_streams), &source, &mut repeated).await;
+            let searched = match compares_footprints(service) {
+                true => compare::compare(service, self, &source, &mut repeated).await,
+                false => add_with_older_nodes(service, (&self.scope, shares_streams), &source, &mut repeated).await,
+            };
             service.forget_if_erased(&erasures);
             let searched = searched.inspect_err(|reason| debug!(%reason, "search for duplicates failed"));
             self.has_failed |= searched.is_err();
@@ -193,15 +207,12 @@ impl Found {
     }
 }
 
-async fn add(
+async fn add_with_older_nodes(
     service: &QueryService,
     (scope, shares_streams): (&Scope, bool),
     source: &Source,
     repeated: &mut Repeated,
 ) -> Result<Searched, QueryError> {
-    if compares_footprints(service) {
-        return compare::compare(service, scope, source, repeated).await;
-    }
     // While only origins scan their segments, few streams are in several scans, so their times are not worth asking for.
     let shared = match shares_streams && !has_old_nodes(service) {
         true => shared_spans(service, scope, source).await?,
@@ -262,6 +273,8 @@ fn partials(results: ScanResults) -> Vec<Partial> {
 
 const TOO_MANY_REPEATED: &str =
     "too many entries were sent twice, so some count twice; query a shorter time or fewer streams";
+const TOO_MANY_ENTRIES: &str = "the nodes have too many entries to compare, so any that were sent to two nodes count twice; \
+                                query a shorter time or fewer streams";
 const NOT_COMPARED: &str = "the nodes could not compare their entries, so those that were sent twice may count twice";
 /// Maximum times that a query searches and scans while batches move.
 const ATTEMPTS_MAX: u32 = 3;

@@ -15,7 +15,7 @@ use std::sync::OnceLock;
 use logmesh_analysis::compare::{Comparison, SampleRunner};
 use logmesh_analysis::miner::PatternRunner;
 use logmesh_logql::{
-    Budget, EvalError, Expr, Fingerprint, Part, PartScan, Runner, StreamMatcher, parse, parse_selector,
+    Budget, Counter, EvalError, Expr, Fingerprint, Part, PartScan, Runner, StreamMatcher, parse, parse_selector,
 };
 use logmesh_protocol::condition::Condition;
 use logmesh_protocol::query::Selection;
@@ -66,9 +66,10 @@ pub(super) fn run(
         read_streams: matches!(&work, Work::Part(part) if part.is_metric()).then(ReadStreams::default),
     };
     let scanned = cancelled.within(|| run.work(work))?;
+    let details = run.details.into_inner();
     let report = Report {
-        scan: report_of(run.details.into_inner()),
-        streams: run.read_streams.and_then(ReadStreams::finish),
+        streams: run.read_streams.filter(|_| !details.has_rollups).and_then(ReadStreams::finish),
+        scan: report_of(details),
         ..scanned.report.unwrap_or_default()
     };
     Ok(Scanned { report: Some(report), ..scanned })
@@ -120,9 +121,7 @@ struct RowRequest<'a> {
 }
 
 /// Requests each entry as a row of its own, but only once if a client has sent it several times.
-struct EachEntry {
-    reads_metadata: bool,
-}
+struct EachEntry;
 
 impl Counting for EachEntry {
     fn alike_until(&self, _time: Timestamp) -> Option<Timestamp> {
@@ -130,11 +129,11 @@ impl Counting for EachEntry {
     }
 
     fn is_settled(&self, _labels: &Labels) -> bool {
-        !self.reads_metadata
+        false
     }
 
     fn reads_metadata(&self, _metadata: &[u8]) -> bool {
-        self.reads_metadata
+        true
     }
 
     fn needs_lengths(&self) -> bool {
@@ -151,7 +150,8 @@ type SharedSink<'a> = dyn Fn(&Rows) -> Result<ControlFlow<()>, String> + Sync + 
 /// Where a scan sends its rows.
 enum Receiver<'a, 's> {
     Ordered(&'a mut Sink<'s>),
-    Unordered(&'a SharedSink<'s>),
+    /// With a test for the labels on which the sink and the request depend.
+    Unordered(&'a SharedSink<'s>, &'a (dyn Fn(&str) -> bool + Sync)),
 }
 
 /// The cost of a scan, and the batches that it could not read.
@@ -252,7 +252,7 @@ impl Run<'_> {
             lines,
             counting: counter.as_ref().map(|counter| counter as &dyn Counting),
         };
-        if counter.is_some() { self.count(scan, &wanted) } else { self.pick(scan, &wanted) }
+        counter.as_ref().map_or_else(|| self.pick(scan, &wanted), |counter| self.count(scan, counter, &wanted))
     }
 
     /// Runs a log query.
@@ -263,7 +263,12 @@ impl Run<'_> {
     }
 
     /// Runs a metric query on all threads of the scan.
-    fn count(&self, scan: &PartScan<'_>, wanted: &RowRequest<'_>) -> Result<(Runner, ReadStats), String> {
+    fn count(
+        &self,
+        scan: &PartScan<'_>,
+        counter: &Counter,
+        wanted: &RowRequest<'_>,
+    ) -> Result<(Runner, ReadStats), String> {
         let runners: [Mutex<Option<Runner>>; RUNNERS_MAX] = Default::default();
         let add = |rows: &Rows| {
             let idle = runners.iter().find_map(Mutex::try_lock);
@@ -274,7 +279,7 @@ impl Run<'_> {
             };
             self.cancelled.within(|| runner.add_rows(rows)).map_err(|error| error.to_string())
         };
-        let read = self.scan(wanted, Receiver::Unordered(&add))?;
+        let read = self.scan(wanted, Receiver::Unordered(&add, &|name| counter.needs_label(name)))?;
         let mut runners = runners.into_iter().filter_map(Mutex::into_inner);
         let mut merged = runners.next().map_or_else(|| self.runner(scan), Ok)?;
         runners.try_for_each(|runner| merged.merge(runner)).map_err(|error| error.to_string())?;
@@ -332,7 +337,10 @@ impl Run<'_> {
                 Receiver::Ordered(sink) => self
                     .store
                     .scan(request, &mut |scanned| sink(&tagged(scanned.rows), scanned.rest).unwrap_or_else(fail)),
-                Receiver::Unordered(sink) => {
+                Receiver::Unordered(sink, is_needed) => {
+                    let is_restricted = |name: &str| self.selector.iter().any(|selector| selector.needs_label(name));
+                    let needs_label = &|name: &str| is_needed(name) || is_restricted(name) || tagger.needs_label(name);
+                    let request = &ScanRequest { needs_label, ..request.clone() };
                     self.store.scan_unordered(request, &|rows| sink(&tagged(rows)).unwrap_or_else(fail))
                 }
             };
@@ -377,22 +385,25 @@ impl Run<'_> {
 
     fn volume(&self, query: &VolumeQuery) -> Result<Scanned, String> {
         let selector = query.selector.as_deref().map(parse_selector).transpose().map_err(|error| error.to_string())?;
-        let (mut merge, mut lease) = (VolumeMerge::new(query), self.budget.lease());
+        let sums = Mutex::new((VolumeMerge::new(query), self.budget.lease()));
         let wanted = RowRequest {
             range: query.range,
             matches: &|labels| selector.as_ref().is_none_or(|selector| selector.matches(labels)),
-            required: &[],
+            required: &selector.as_ref().map(StreamMatcher::required).unwrap_or_default(),
             condition: None,
             tests: &[],
             newest_first: false,
             lines: LineText::Lengths,
-            counting: Some(&EachEntry { reads_metadata: false }),
+            counting: Some(query),
         };
-        let read = self.rows(&wanted, &mut |rows, _| {
+        let add = |rows: &Rows| {
+            let (merge, lease) = &mut *sums.lock();
             merge.add_rows(rows)?;
             lease.charge(merge.size_bytes()).map(ControlFlow::Continue).map_err(|error| error.to_string())
-        })?;
-        Ok(read.with(Outcome::Volume(merge.finish())))
+        };
+        let needs_label = |name: &str| query.needs_label(name) || selector.iter().any(|it| it.needs_label(name));
+        let read = self.scan(&wanted, Receiver::Unordered(&add, &needs_label))?;
+        Ok(read.with(Outcome::Volume(sums.into_inner().0.finish())))
     }
 
     fn patterns(&self, query: &PatternsQuery) -> Result<Scanned, String> {
@@ -406,12 +417,12 @@ impl Run<'_> {
         let wanted = RowRequest {
             range: query.range,
             matches: &matches,
-            required: &[],
+            required: &selector.required(),
             condition: None,
             tests: &[],
             newest_first: false,
             lines: LineText::Lines,
-            counting: Some(&EachEntry { reads_metadata: true }),
+            counting: Some(&EachEntry),
         };
         let mut read = self.rows(&wanted, &mut |rows, _| {
             runner.add_rows(rows).map(|()| ControlFlow::Continue(())).map_err(|error| error.to_string())

@@ -106,7 +106,12 @@ impl<'a> Tagger<'a> {
 
     /// Returns the labels of `required` that streams have before they are tagged.
     pub(super) fn stored<'l>(&self, required: &[(&'l str, &'l str)]) -> Vec<(&'l str, &'l str)> {
-        required.iter().copied().filter(|(name, _)| self.tenant.is_none() || !name.ends_with(TENANT_LABEL)).collect()
+        required.iter().copied().filter(|(name, _)| !self.needs_label(name)).collect()
+    }
+
+    /// Returns whether tagging may rename a label.
+    pub(super) fn needs_label(&self, name: &str) -> bool {
+        self.tenant.is_some() && name.ends_with(TENANT_LABEL)
     }
 
     /// Adds the tenant label to all streams of `rows`.

@@ -1,12 +1,12 @@
-//! Volumes: the number of records in streams and the size of their lines. Each node computes them from the positions of
-//! its lines, without reading text, and the coordinator adds them up.
+//! Volumes: the number of records in streams and the size of their lines. Each node computes them from its indexes or
+//! the lengths of its lines, without reading text, and the coordinator adds them up.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::time::Duration;
 
 use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Rows, StreamRows};
+use logmesh_protocol::rows::{Counting, Rows, StreamRows};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -51,9 +51,47 @@ pub struct VolumeCell {
     pub bytes: u64,
     /// Number of records.
     pub entries: u64,
-    /// Number of blocks with records of a stream, added up over all streams. This is the closest equivalent of Loki's
-    /// chunks.
+    /// Number of blocks with records of a stream, added up over all streams. An indexed hour counts as one block. This is
+    /// the closest equivalent of Loki's chunks.
     pub chunks: u64,
+}
+
+impl VolumeQuery {
+    /// Returns whether the groups depend on a label.
+    pub(super) fn needs_label(&self, name: &str) -> bool {
+        match &self.grouping {
+            Grouping::Streams | Grouping::Names(None) => true,
+            Grouping::Values(names) | Grouping::Names(Some(names)) => names.iter().any(|other| other == name),
+        }
+    }
+
+    /// Returns the index of the step that contains `time`, and the end of that step, if it has one.
+    fn step_of(&self, time: Timestamp) -> (u32, Option<Timestamp>) {
+        let Some(step) = self.step else { return (0, None) };
+        let step = i128::try_from(step.as_nanos().max(1)).unwrap_or(i128::MAX);
+        let start = i128::from(self.range.start.as_nanos());
+        let at = (i128::from(time.as_nanos()) - start).max(0) / step;
+        let end = i64::try_from(start.saturating_add((at + 1).saturating_mul(step)));
+        (u32::try_from(at).unwrap_or(u32::MAX), end.ok().map(Timestamp::from_nanos))
+    }
+}
+
+impl Counting for VolumeQuery {
+    fn alike_until(&self, time: Timestamp) -> Option<Timestamp> {
+        Some(self.step_of(time).1.map_or(Timestamp::MAX, |end| end.saturating_sub(Duration::from_nanos(1))))
+    }
+
+    fn is_settled(&self, _labels: &Labels) -> bool {
+        true
+    }
+
+    fn reads_metadata(&self, _metadata: &[u8]) -> bool {
+        false
+    }
+
+    fn needs_lengths(&self) -> bool {
+        true
+    }
 }
 
 impl VolumeSeries {
@@ -159,24 +197,17 @@ impl VolumeMerge {
         let mut cells = Vec::new();
         let mut from = 0;
         while let Some(first) = timestamps.get(from) {
-            let (step, end) = self.step_of(*first);
+            let (step, end) = self.query.step_of(*first);
             let to = from + timestamps[from..].partition_point(|time| end.is_none_or(|end| *time < end)).max(1);
             let (first, last) = (stream.rows.start + from, stream.rows.start + to - 1);
             let bytes = (rows.line_range(last).end - rows.line_range(first).start) as u64;
-            cells.push((step, VolumeCell { bytes, entries: (to - from) as u64, chunks: 1 }));
+            cells.push((
+                step,
+                VolumeCell { bytes, entries: (first..=last).map(|row| rows.count_of(row)).sum(), chunks: 1 },
+            ));
             from = to;
         }
         cells
-    }
-
-    /// Returns the index of the step that contains `time`, and the end of that step, if it has one.
-    fn step_of(&self, time: Timestamp) -> (u32, Option<Timestamp>) {
-        let Some(step) = self.query.step else { return (0, None) };
-        let step = i128::try_from(step.as_nanos().max(1)).unwrap_or(i128::MAX);
-        let start = i128::from(self.query.range.start.as_nanos());
-        let at = (i128::from(time.as_nanos()) - start).max(0) / step;
-        let end = i64::try_from(start.saturating_add((at + 1).saturating_mul(step)));
-        (u32::try_from(at).unwrap_or(u32::MAX), end.ok().map(Timestamp::from_nanos))
     }
 }
 

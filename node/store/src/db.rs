@@ -456,16 +456,18 @@ impl<'a> View<'a> {
         read.map_err(|error| self.db.read_failed(family, error))
     }
 
-    /// Passes the values of these keys to `sink` in order, without copying them.
+    /// Passes the values of these keys to `sink` in order, without copying them. Unless `bytes` is 0, one read fetches that many.
     pub(crate) fn read_values(
         &self,
         family: Family,
         keys: Range<Vec<u8>>,
+        bytes: usize,
         sink: &mut dyn FnMut(&[u8]) -> Result<(), ReadError>,
     ) -> Result<(), ReadError> {
         let Some(snapshot) = self.snapshot() else { return Ok(()) };
         let mut options = value_options(family);
         options.set_iterate_upper_bound(keys.end);
+        options.set_readahead_size(bytes);
         let mut values = snapshot.raw_iterator_cf_opt(self.db.family(family), options);
         values.seek(keys.start);
         while let Some(value) = values.value() {

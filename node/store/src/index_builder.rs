@@ -1,6 +1,8 @@
 //! Builds a [window index](crate::window_index) from the headers of extents. Never writes.
 
-use std::borrow::Cow;
+mod repeats;
+mod rollups;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::BuildHasher;
 
@@ -11,8 +13,9 @@ use logmesh_base::segment::{ExtentId, Window};
 use logmesh_base::varint::{put_bytes, put_u64};
 use logmesh_blocks::RowSet;
 
+use self::rollups::Rollups;
 use crate::catalog::Times;
-use crate::columns::Encoder;
+use crate::columns::{Encoder, take_u32};
 use crate::cores;
 use crate::db::View;
 use crate::extent::Filed;
@@ -21,12 +24,14 @@ use crate::keys::IndexPage;
 use crate::partial::Sliced;
 use crate::pieces::StoredPart;
 use crate::searchable;
+use crate::sections::Tag;
 use crate::sort_rows::stream_order;
 use crate::spans::Span;
 use crate::summaries::RecoveredSegment;
 use crate::tally::{Tally, slot_of};
 use crate::window_index::{
-    Bin, Bins, Cover, Covered, Halves, Names, PAGE_ITEMS, Stream, VERSION, halves, label_hash, postings_pages,
+    Bin, Bins, Cover, Covered, CoveredTenant, Halves, Names, PAGE_ITEMS, ROLLUPS, Stream, VERSION, halves, label_hash,
+    postings_pages,
 };
 
 /// The stored form of an index.
@@ -42,19 +47,19 @@ pub(crate) fn build(view: &View<'_>, window: Window, mut segments: &[RecoveredSe
     if !has_many_streams(view, segments)? {
         return Some(Built::default());
     }
-    let builder = loop {
-        let mut builder =
-            Builder { view, window, cover: Cover::default(), heads: Vec::new(), tenants: BTreeMap::new() };
+    let mut builder = loop {
+        let (cover, heads, rows, tenants) = Default::default();
+        let mut builder = Builder { view, window, cover, heads, rows, tenants };
         match builder.add_all(segments)? {
             whole if whole == segments.len() => break builder,
             whole => segments = &segments[..whole],
         }
     };
+    repeats::narrow(&mut builder);
     let mut pages = Pages { encoder: Encoder::new().ok()?, stored: Vec::new(), labels: Vec::new() };
     let Builder { mut cover, heads, tenants, .. } = builder;
     for (at, (name, tenant)) in (0..).zip(tenants) {
-        cover.tenants.push((name, tenant.streams.len() as u32));
-        tenant.finish(at, &mut pages)?;
+        cover.tenants.push(tenant.finish((at, name), &mut pages)?);
     }
     pages.add_list(IndexPage::Heads, &heads, |head, out| put_bytes(out, head))?;
     pages.labels.sort_unstable();
@@ -86,6 +91,8 @@ struct Builder<'a> {
     cover: Cover,
     /// The [`DetachedIndex`] of each extent, or nothing.
     heads: Vec<Vec<u8>>,
+    /// The number of rows of each extent.
+    rows: Vec<u64>,
     tenants: BTreeMap<String, Tenant>,
 }
 
@@ -110,6 +117,7 @@ struct Growing {
     hull: Option<Span>,
     last_bin: usize,
     counts: Vec<u8>,
+    sizes: Vec<u8>,
 }
 
 impl Builder<'_> {
@@ -119,14 +127,16 @@ impl Builder<'_> {
         for (at, found) in segments.iter().enumerate() {
             self.cover.segments.push(found.segment);
             for id in extents_of(found) {
-                let filed = self.view.extent(&id).ok()?;
+                let filed = self.header(&id)?;
                 let (blocks, own) =
                     (&filed.header.blocks, self.window.start().as_nanos()..self.window.end().as_nanos());
                 // The first and the last window also have the records beyond them.
                 if !blocks.iter().all(|block| own.contains(&block.first) && own.contains(&block.last)) {
                     return Some(at);
                 }
-                rows += blocks.iter().map(|block| block.row_count() as u64).sum::<u64>();
+                let own_rows: u64 = blocks.iter().map(|block| block.row_count() as u64).sum();
+                self.rows.push(own_rows);
+                rows += own_rows;
                 bytes += self.add_extent(&filed);
                 cores::take_turns();
                 if bytes > self.view.db.settings.index_bytes_max || rows > ROWS_MAX {
@@ -135,6 +145,12 @@ impl Builder<'_> {
             }
         }
         Some(segments.len())
+    }
+
+    /// Returns `None` also if a segment has changed, because the purge of an erasure may wait for the end of the build.
+    fn header(&self, id: &ExtentId) -> Option<Filed> {
+        self.view.db.unindexed.lock().building.as_ref()?;
+        self.view.extent(id).ok()
     }
 
     /// Returns the approximate memory that the extent has added.
@@ -154,22 +170,22 @@ impl Builder<'_> {
             tenant.bins.blocks.push((extent, blocks.clone().count() as u32));
             for (place, block) in blocks {
                 let numbers = &numbers[block.streams()];
-                let counted = tally_of(self.view, filed, place).and_then(|it| Some((tenant.add_metadata(&it)?, it)));
+                let counted = tally_of(self.view, filed, place).and_then(|it| Some((tenant.add_metadata(&it.0)?, it)));
                 for (stream, number) in numbers.iter().enumerate() {
                     let (growing, span) = (&mut tenant.streams[*number], block.span(stream));
                     growing.add_span(self.window, span);
                     if counted.is_none() {
                         growing.active |= halves(self.window, Times { first: span.first, last: span.last });
-                        cells.push((Bin { extent, slot: 0, level: None }, *number, 0));
+                        cells.push((Bin { extent, slot: 0, level: None }, *number, (0, 0)));
                     }
                 }
                 tenant.rows += block.row_count() as u64;
                 tenant.lines_bytes += u64::from(block.lines_bytes);
-                let Some((levels, tally)) = counted else { continue };
+                let Some((levels, (tally, sizes))) = counted else { continue };
                 let first_slot = (slot_of(block.first) - slot_of(self.window.start().as_nanos())) as u8;
-                cells.extend(tally.cells.iter().map(|cell| {
+                cells.extend(tally.cells.iter().zip(sizes).map(|(cell, size)| {
                     let (slot, level) = (first_slot.saturating_add(cell.slot), Some(levels[usize::from(cell.level)]));
-                    (Bin { extent, slot, level }, numbers[usize::from(cell.stream)], cell.count)
+                    (Bin { extent, slot, level }, numbers[usize::from(cell.stream)], (cell.count, size))
                 }));
             }
             bytes += tenant.add_cells(cells);
@@ -178,28 +194,40 @@ impl Builder<'_> {
     }
 }
 
-/// Returns the tally of a block if it is exact. Reads the times and the metadata of a block whose header has none.
-fn tally_of<'a>(view: &View<'_>, filed: &'a Filed, at: usize) -> Option<Cow<'a, Tally>> {
+/// Returns the tally of a block if it is exact, and the size of the lines in each cell.
+fn tally_of(view: &View<'_>, filed: &Filed, at: usize) -> Option<(Tally, Vec<u32>)> {
     let entry = &filed.header.blocks[at];
     entry.spans.as_ref().filter(|_| entry.repeated.is_empty() || entry.has_identical_repeats)?;
-    if let Some(tally) = &entry.tally {
-        return Some(Cow::Borrowed(tally));
-    }
+    let stored = entry.tally.clone().zip(entry.sections.get(Tag::TallySizes).map(<[u8]>::to_vec));
+    let (tally, sizes) = stored.or_else(|| count_rows(view, filed, at))?;
+    let input = &mut &sizes[..];
+    let sizes = tally.cells.iter().map(|_| take_u32(input).ok()).collect::<Option<_>>()?;
+    Some((tally, sizes))
+}
+
+/// Computes a tally from the times, lengths and metadata of a block.
+fn count_rows(view: &View<'_>, filed: &Filed, at: usize) -> Option<(Tally, Vec<u8>)> {
+    let (entry, mut end) = (&filed.header.blocks[at], 0_u32);
     let part = StoredPart::new(view, filed, at + 1);
     let block = searchable::open(&part, entry).ok()?;
     let (timestamps, metadata) = (block.timestamps().ok()?, block.metadata_of(&RowSet::All).ok()?);
+    let ends = block.lengths(&RowSet::All).ok()?.into_iter().map(|len| end.checked_add(len).inspect(|it| end = *it));
     let rows = logmesh_blocks::Rows {
         text: &[],
-        ends: &[],
+        ends: &ends.collect::<Option<Vec<_>>>()?,
         timestamps: &timestamps,
         stream_starts: &[],
         metadata: &Vec::from_iter(metadata.distinct.iter().map(|metadata| &metadata[..])),
         metadata_at: &metadata.at,
     };
-    Tally::of(&rows, entry.stream_ranges(), &entry.repeated, entry.first).map(Cow::Owned)
+    Tally::of(&rows, entry.stream_ranges(), &entry.repeated, entry.first)
 }
 
 impl Tenant {
+    fn shared(&self) -> Halves {
+        self.streams.iter().fold(0, |all, stream| all | stream.shared)
+    }
+
     /// Returns the index of a stream. Adds the memory of a new one to `bytes`.
     fn number(&mut self, labels: &[u8], bytes: &mut usize) -> usize {
         self.numbers.get(labels).copied().unwrap_or_else(|| {
@@ -224,63 +252,38 @@ impl Tenant {
         numbers.collect()
     }
 
-    /// Adds the counts of one extent, each with its bin and its stream. Returns the memory that they have added.
-    fn add_cells(&mut self, mut cells: Vec<(Bin, usize, u32)>) -> usize {
+    /// Adds the counts and sizes of one extent, each with its bin and its stream. Returns the memory that they have added.
+    fn add_cells(&mut self, mut cells: Vec<(Bin, usize, (u32, u32))>) -> usize {
         cells.sort_unstable_by_key(|(bin, ..)| *bin);
         let (bins, mut bytes) = (&mut self.bins.bins, 0);
-        for (bin, stream, count) in cells {
+        for (bin, stream, amounts) in cells {
             if bins.last() != Some(&bin) {
                 bins.push(bin);
                 bytes += size_of::<Bin>();
             }
-            let (stream, at) = (&mut self.streams[stream], bins.len() - 1);
-            let before = stream.counts.capacity();
-            put_u64(&mut stream.counts, (at - std::mem::replace(&mut stream.last_bin, at)) as u64);
-            put_u64(&mut stream.counts, u64::from(count));
-            stream.active |= Halves::from(bin.level.is_some()) << (bin.slot / 2);
-            bytes += stream.counts.capacity() - before;
+            self.streams[stream].active |= Halves::from(bin.level.is_some()) << (bin.slot / 2);
+            bytes += self.streams[stream].add_cell(bins.len() - 1, amounts);
         }
         bytes
     }
 
     /// Numbers the streams in the order of extents, so that those of a service share pages, and those of a block are a range.
-    fn finish(mut self, tenant: u32, pages: &mut Pages) -> Option<()> {
+    fn finish(mut self, (tenant, name): (u32, String), pages: &mut Pages) -> Option<CoveredTenant> {
         let mut streams = Vec::from_iter(self.numbers.iter().map(|(labels, at)| (&labels[..], &self.streams[*at])));
         streams.sort_by_cached_key(|(labels, _)| stream_order(labels));
         let mut ranks = vec![0; streams.len()];
         (0..).zip(&streams).for_each(|(rank, (labels, _))| ranks[self.numbers[*labels]] = rank);
         self.sliced.iter_mut().for_each(|(_, sliced)| sliced.renumber(&ranks));
         pages.add(IndexPage::Slices(tenant), &codec::encode(VERSION, &self.sliced))?;
-        let (mut postings, mut names) = (Vec::new(), Names::new());
-        for (number, (labels, stream)) in (0_u32..).zip(&streams) {
-            for (name, value) in Labels::from_bytes(labels).ok()?.iter() {
-                postings.push((label_hash(name, value), number));
-                let (active, values) = names.entry(name.to_owned()).or_insert((0, Some(BTreeMap::new())));
-                *active |= stream.active;
-                values.iter_mut().for_each(|values| *values.entry(value.to_owned()).or_default() |= stream.active);
-                values.take_if(|values| values.len() > VALUES_MAX);
-            }
-        }
-        pages.labels.extend(postings.iter().map(|(hash, _)| hash));
-        for (at, page) in (0..).zip(encode_postings(postings, postings_pages(streams.len() as u32))) {
-            pages.add(IndexPage::Postings(tenant, at), &page)?;
-        }
-        pages.add_list(
-            |at| IndexPage::Streams(tenant, at),
-            &streams,
-            |(labels, stream), out| {
-                Stream { labels, active: stream.active, shared: stream.shared }.put(out);
-            },
-        )?;
-        pages.add_list(
-            |at| IndexPage::Counts(tenant, at),
-            &streams,
-            |(_, stream), out| put_bytes(out, &stream.counts),
-        )?;
+        let names = pages.add_streams(tenant, &streams)?;
+        let Rollups { omitted, sums } = Rollups::of(&streams, &names).unwrap_or_default();
+        pages.add_streams(tenant | ROLLUPS, &Vec::from_iter(sums.iter().map(|(labels, sum)| (&labels[..], sum))))?;
         self.other_names.iter().for_each(|name| put_metadata(&mut self.bins.other_names, name, ""));
         self.bins.mean_line_bytes = self.lines_bytes / self.rows.max(1);
         pages.add(IndexPage::Bins(tenant), &codec::encode(VERSION, &self.bins))?;
-        pages.add(IndexPage::Names(tenant), &codec::encode(VERSION, &names))
+        pages.add(IndexPage::Names(tenant), &codec::encode(VERSION, &names))?;
+        let (stream_count, rollup_count) = (streams.len() as u32, sums.len() as u32);
+        Some(CoveredTenant { name, stream_count, rollup_count, omitted, shared: self.shared() })
     }
 }
 
@@ -300,6 +303,19 @@ fn encode_postings(mut postings: Vec<(u32, u32)>, count: u32) -> Vec<Vec<u8>> {
 }
 
 impl Growing {
+    /// Adds the number and the size of its lines in a bin that is not before the last one. Returns the added memory.
+    fn add_cell(&mut self, bin: usize, (count, size): (u32, u32)) -> usize {
+        let gap = (bin - std::mem::replace(&mut self.last_bin, bin)) as u32;
+        let put = |list: &mut Vec<u8>, number: u32| {
+            let before = list.capacity();
+            // Doubling would waste much of the builder's memory.
+            list.reserve_exact(if before - list.len() < 5 { before / 4 + 8 } else { 0 });
+            put_u64(list, u64::from(number));
+            list.capacity() - before
+        };
+        put(&mut self.counts, gap) + put(&mut self.counts, count) + put(&mut self.sizes, size)
+    }
+
     /// Notes the times at which a further block may repeat entries of the earlier ones.
     fn add_span(&mut self, window: Window, span: Span) {
         let Some(hull) = &mut self.hull else { return self.hull = Some(span) };
@@ -324,6 +340,29 @@ struct Pages {
 }
 
 impl Pages {
+    /// Adds the postings and the lists of streams or rollups. Returns the names of their labels.
+    fn add_streams(&mut self, owner: u32, streams: &[(&[u8], &Growing)]) -> Option<Names> {
+        let (mut postings, mut names) = (Vec::new(), Names::new());
+        for (number, (labels, stream)) in (0_u32..).zip(streams) {
+            for (name, value) in Labels::from_bytes(labels).ok()?.iter() {
+                postings.push((label_hash(name, value), number));
+                let (active, values) = names.entry(name.to_owned()).or_insert((0, Some(BTreeMap::new())));
+                *active |= stream.active;
+                values.iter_mut().for_each(|values| *values.entry(value.to_owned()).or_default() |= stream.active);
+                values.take_if(|values| values.len() > VALUES_MAX);
+            }
+        }
+        self.labels.extend(postings.iter().map(|(hash, _)| hash));
+        for (at, page) in (0..).zip(encode_postings(postings, postings_pages(streams.len() as u32))) {
+            self.add(IndexPage::Postings(owner, at), &page)?;
+        }
+        let listed = streams.iter().map(|(labels, it)| Stream { labels, active: it.active, shared: it.shared });
+        self.add_list(|at| IndexPage::Streams(owner, at), &Vec::from_iter(listed), Stream::put)?;
+        self.add_list(|at| IndexPage::Counts(owner, at), streams, |(_, it), out| put_bytes(out, &it.counts))?;
+        self.add_list(|at| IndexPage::Sizes(owner, at), streams, |(_, it), out| put_bytes(out, &it.sizes))?;
+        Some(names)
+    }
+
     fn add(&mut self, page: IndexPage, raw: &[u8]) -> Option<()> {
         let mut stored = Vec::new();
         self.encoder.put_column(&mut stored, raw).ok().map(|()| self.stored.push((page, stored)))

@@ -64,7 +64,10 @@ impl Db {
         }
         let Some(built) = cores::at_low_priority(|| build(&view, window, &segments)) else {
             // Scans and the scrub report an unreadable header. Its repair ends the pause.
-            self.unindexed.lock().waiting.insert(window, Some(Instant::now() + RETRY_AFTER));
+            let unindexed = &mut *self.unindexed.lock();
+            if unindexed.building.is_some() {
+                unindexed.waiting.insert(window, Some(Instant::now() + RETRY_AFTER));
+            }
             return Ok(false);
         };
         drop(view);

@@ -92,6 +92,7 @@ pub(crate) enum IndexPage {
     Streams(u32, u32),
     Counts(u32, u32),
     Heads(u32),
+    Sizes(u32, u32),
 }
 
 /// Returns the key of a page. It has no text of users, because RocksDB copies keys into files that no purge rewrites.
@@ -105,6 +106,7 @@ pub(crate) fn index_key(window: Window, page: IndexPage) -> Vec<u8> {
         IndexPage::Streams(tenant, number) => (5, tenant, number),
         IndexPage::Counts(tenant, number) => (6, tenant, number),
         IndexPage::Heads(number) => (7, 0, number),
+        IndexPage::Sizes(tenant, number) => (8, tenant, number),
     };
     [&index_bounds(window).0[..], &[kind], &tenant.to_be_bytes(), &number.to_be_bytes()].concat()
 }

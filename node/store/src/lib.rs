@@ -54,6 +54,7 @@ mod pieces;
 mod quarantine;
 mod read_extents;
 mod readers;
+mod reads;
 mod rebuild_ledger;
 mod reclaim;
 mod recover;
@@ -107,11 +108,12 @@ pub use logmesh_base::ledger::LedgerEntry;
 pub use logmesh_blocks::Probe;
 pub use marks::Reach;
 pub use open::is_locked;
+pub use reads::Reads;
 pub use recover::Recovered;
 pub use restore::{Packaged, RestoreError, Restored};
 pub use scan::{
-    AcceptedSink, Hiding, Needed, News, NewsRequest, Page, Portion, ScanDetails, ScanOutcome, ScanRequest, Scanned,
-    StreamRequest, Suspects, Unread,
+    AcceptedSink, Compared, Hiding, Needed, News, NewsRequest, Page, Portion, ScanDetails, ScanOutcome, ScanRequest,
+    Scanned, StreamRequest, Suspects, Unread,
 };
 pub use seal::Priority;
 pub use settings::{Compression, FreeSpace, Settings};

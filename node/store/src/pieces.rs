@@ -1,9 +1,9 @@
 //! Reads the parts of an extent. They are cut into pieces with a key each, so that a reader can fetch a few columns of a
-//! block without the rest.
+//! block without the rest. From a slow disk, a reader that needs many pieces of a block gets several with one read.
 
 use std::borrow::Cow;
-use std::cell::{OnceCell, RefCell};
-use std::collections::BTreeSet;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::OnceLock;
 
@@ -11,12 +11,14 @@ use logmesh_blocks::{Storage, Unreadable};
 use rocksdb::DBPinnableSlice;
 
 use crate::catalog::Listed;
+use crate::cores;
 use crate::db::View;
 use crate::error::ReadError;
 use crate::extent::Filed;
 use crate::foreign::ForeignPart;
 use crate::keys::Place;
 use crate::layout::Layout;
+use crate::reads::Reads;
 
 /// A part of an extent in the database or in an object. Reads each piece at most once.
 pub(crate) struct StoredPart<'a> {
@@ -26,7 +28,11 @@ pub(crate) struct StoredPart<'a> {
     first: usize,
     len: usize,
     piece_bytes: usize,
-    pieces: Vec<OnceCell<DBPinnableSlice<'a>>>,
+    pieces: Vec<OnceCell<Piece<'a>>>,
+    /// The pieces that were read together with an earlier one, and are not needed yet.
+    ahead: RefCell<BTreeMap<usize, Vec<u8>>>,
+    /// The number of pieces for which it has waited for the disk. `None` unless it is a block that a scan reads.
+    pub(crate) waited: Cell<Option<usize>>,
     /// Takes the place of the pieces if the extent is in an object.
     foreign: Option<ForeignPart<'a>>,
     /// Why the last read failed.
@@ -35,6 +41,11 @@ pub(crate) struct StoredPart<'a> {
     columns: RefCell<BTreeSet<String>>,
     /// The place in the catalog for the directory of a block.
     directory: Option<&'a OnceLock<Box<[u8]>>>,
+}
+
+enum Piece<'a> {
+    Pinned(DBPinnableSlice<'a>),
+    Copied(Vec<u8>),
 }
 
 impl<'a> StoredPart<'a> {
@@ -56,6 +67,8 @@ impl<'a> StoredPart<'a> {
             len,
             piece_bytes,
             pieces,
+            ahead: RefCell::default(),
+            waited: Cell::new(None),
             foreign: None,
             error: RefCell::new(None),
             columns: RefCell::default(),
@@ -65,7 +78,11 @@ impl<'a> StoredPart<'a> {
 
     /// Returns the block with the index `at`, whose directory the catalog may keep.
     pub(crate) fn block(view: &'a View<'a>, listed: &'a Listed, at: usize) -> Self {
-        Self { directory: listed.block_directories.get(at), ..Self::new(view, &listed.filed, at + 1) }
+        Self {
+            directory: listed.block_directories.get(at),
+            waited: Cell::new(Some(0)),
+            ..Self::new(view, &listed.filed, at + 1)
+        }
     }
 
     /// Returns all bytes of the part.
@@ -75,7 +92,7 @@ impl<'a> StoredPart<'a> {
 
     /// Returns the size of the part, how many of its bytes were read, and the fields whose columns were read.
     pub(crate) fn into_usage(self) -> (usize, usize, BTreeSet<String>) {
-        let of_pieces = || self.pieces.iter().filter_map(OnceCell::get).map(|piece| piece.len()).sum();
+        let of_pieces = || self.pieces.iter().filter_map(OnceCell::get).map(|piece| piece.bytes().len()).sum();
         (self.len, self.foreign.as_ref().map_or_else(of_pieces, ForeignPart::bytes_read), self.columns.take())
     }
 
@@ -84,18 +101,53 @@ impl<'a> StoredPart<'a> {
         self.error.take()
     }
 
-    fn piece(&self, at: usize) -> Result<&[u8], ReadError> {
+    /// Returns a piece. The caller also needs those up to `last`.
+    fn piece(&self, at: usize, last: usize) -> Result<&[u8], ReadError> {
         if let Some(piece) = self.pieces[at].get() {
-            return Ok(piece);
+            return Ok(piece.bytes());
         }
-        let place = &self.place;
-        let key = place.key(self.first + at);
-        let stored = self.view.value(place.family(), &key)?.ok_or(ReadError::Damaged)?;
-        let expected = (self.len - at * self.piece_bytes).min(self.piece_bytes);
-        if stored.len() != expected {
+        let (place, on_disk, count) = (&self.place, cores::time_on_disk(), self.read_ahead(at, last));
+        let stored = match self.ahead.borrow_mut().remove(&at) {
+            Some(bytes) => Piece::Copied(bytes),
+            None => {
+                Piece::Pinned(self.view.value(place.family(), &place.key(self.first + at))?.ok_or(ReadError::Damaged)?)
+            }
+        };
+        if cores::time_on_disk() > on_disk {
+            self.waited.set(self.waited.get().map(|waited| waited + count));
+        }
+        if stored.bytes().len() != (self.len - at * self.piece_bytes).min(self.piece_bytes) {
             return Err(ReadError::Damaged);
         }
-        Ok(self.pieces[at].get_or_init(|| stored))
+        Ok(self.pieces[at].get_or_init(|| stored).bytes())
+    }
+
+    /// On a slow disk, reads the pieces up to `last` together, and at least as many as so far. So at most half of all are
+    /// not needed. Returns the number of pieces in the next read.
+    fn read_ahead(&self, at: usize, last: usize) -> usize {
+        let Some(waited @ 1..) = self.waited.get() else { return 1 };
+        let (ahead, place, mut found) = (&mut *self.ahead.borrow_mut(), &self.place, Vec::new());
+        let unread =
+            (at..self.pieces.len()).take_while(|at| self.pieces[*at].get().is_none() && !ahead.contains_key(at));
+        let count = unread.take(waited.max(last + 1 - at).min(JOINED_BYTES_MAX / self.piece_bytes)).count();
+        if count > 1 {
+            let keys = place.key(self.first + at)..place.key(self.first + at + count);
+            // RocksDB reads this much after the first piece, and does not count the read.
+            let further =
+                self.len.min((at + count) * self.piece_bytes) - (at + 1) * self.piece_bytes + count * KEY_BYTES_MAX;
+            Reads { count: 1, bytes: (self.piece_bytes + further) as u64 }.note();
+            let add = &mut |piece: &[u8]| {
+                found.push(piece.to_vec());
+                // RocksDB would read on to find the end of the keys.
+                if found.len() < count { Ok(()) } else { Err(ReadError::Unknown) }
+            };
+            // Single reads show the cause of an error.
+            let _ = cores::reading(|| self.view.read_values(place.family(), keys, further, add));
+            if found.len() == count {
+                ahead.extend((at..).zip(found));
+            }
+        }
+        count
     }
 
     fn read_pieces(&self, range: Range<usize>) -> Result<Cow<'_, [u8]>, ReadError> {
@@ -114,13 +166,22 @@ impl<'a> StoredPart<'a> {
             range.start.max(start) - start..range.end.min(start + self.piece_bytes) - start
         };
         if first == last {
-            return Ok(Cow::Borrowed(&self.piece(first)?[within(first)]));
+            return Ok(Cow::Borrowed(&self.piece(first, last)?[within(first)]));
         }
         let mut bytes = Vec::with_capacity(range.len());
         for at in first..=last {
-            bytes.extend_from_slice(&self.piece(at)?[within(at)]);
+            bytes.extend_from_slice(&self.piece(at, last)?[within(at)]);
         }
         Ok(Cow::Owned(bytes))
+    }
+}
+
+impl Piece<'_> {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Pinned(bytes) => bytes,
+            Self::Copied(bytes) => bytes,
+        }
     }
 }
 
@@ -148,3 +209,7 @@ impl Storage for StoredPart<'_> {
 
 /// Maximum length of the name of a column in the details of a scan. Longer names are cut.
 const NAME_BYTES_MAX: usize = 128;
+/// Maximum size of the pieces of one read. Disks in clouds count a larger read as several.
+const JOINED_BYTES_MAX: usize = 256 << 10;
+/// Maximum size of what a file has between two pieces.
+const KEY_BYTES_MAX: usize = 160;

@@ -96,7 +96,7 @@ impl View<'_> {
         let length = travel_bytes(stored_header.len(), &header) as usize;
         let mut out = begin(&stored_header, length);
         let (mut at, pieces) = (out.len(), header.parts().count() * header.layout().pieces_max);
-        self.read_values(place.family(), place.key(0)..place.key(pieces), &mut |piece| {
+        self.read_values(place.family(), place.key(0)..place.key(pieces), 0, &mut |piece| {
             let fits = out.len() + piece.len() <= length;
             fits.then(|| out.extend_from_slice(piece)).ok_or(ReadError::Damaged)
         })?;

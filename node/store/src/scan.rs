@@ -6,6 +6,7 @@
 
 mod accepted;
 mod combine;
+mod compared;
 mod details;
 mod distinct;
 mod filter;
@@ -48,6 +49,8 @@ use crate::error::ReadError;
 use crate::header::IndexSize;
 pub use crate::scan::accepted::{AcceptedSink, Page, Portion, Unread};
 pub(crate) use crate::scan::accepted::{portions, scan_accepted};
+pub use crate::scan::compared::Compared;
+pub(crate) use crate::scan::compared::{Select, compared};
 pub use crate::scan::details::ScanDetails;
 use crate::scan::filter::LineFilter;
 use crate::scan::hidden::KnownHidden;
@@ -100,6 +103,9 @@ pub struct ScanRequest<'a> {
     /// For queries that count entries. The scan then returns entries once that clients have sent several times, and may
     /// combine rows (see [`Rows::counts`]).
     pub counting: Option<&'a dyn Counting>,
+    /// Returns whether the caller depends on a label, in any of its functions here or later. A scan that counts may add up
+    /// streams that differ only in other labels, and leave these out. It then sets [`ScanDetails::has_rollups`].
+    pub needs_label: &'a (dyn Fn(&str) -> bool + Sync),
     /// Returns a hash of the metadata that distinguishes entries with the same stream, time and line, or 0 if there is no
     /// such metadata. It may ignore only the order of the pairs, and names that begin with `detected_level`. Only scans
     /// that count entries use it. The store remembers its results, so these scans must all have the same.
@@ -136,6 +142,7 @@ impl<'a> ScanRequest<'a> {
             newest_first: false,
             lines: LineText::Lines,
             counting: None,
+            needs_label: &|_| true,
             metadata_key: |metadata| if metadata.is_empty() { 0 } else { XxHash3_64::oneshot(metadata) },
             suspects: None,
             needs_only_streams: false,
@@ -238,14 +245,16 @@ impl Scan<'_> {
         let windows = Vec::from_iter(windows.filter(is_indexed).take(count));
         let work = |same: &&[SegmentId]| {
             let mut found = narrower.narrow(same).unwrap_or_default();
-            let rows = std::mem::take(&mut found.rows);
-            let flow = unordered.filter(|_| !rows.is_empty()).map_or(ControlFlow::Continue(()), |sink| sink(rows));
+            let mut rows = std::mem::take(&mut found.rows).into_iter();
+            let flow = unordered.map_or(ControlFlow::Continue(()), |sink| rows.try_for_each(sink));
             (flow, found)
         };
+        planner.compared.write().clear();
         // One window can take long, so the other cores do not wait for it.
         in_order(Pace::Cores { alone: Duration::ZERO }, &windows, &work, &mut |_, (flow, found)| {
             narrowed.extend(found.segments);
             times.extend(found.times);
+            planner.compared.write().extend(found.compared);
             findings.add(found.findings);
             request.check(findings)?;
             flow
@@ -283,6 +292,7 @@ impl Scan<'_> {
     /// Reads the sorted units of a scan that counts entries.
     fn count(&mut self, mut units: Vec<Unit>, next: Option<(i64, i64)>) -> ControlFlow<()> {
         self.planner.skip_blocks(&mut units, &mut self.findings);
+        self.planner.mark_distinct(&mut units);
         let (newest_first, mut repeats) = (self.request.newest_first, Repeats::default());
         let first_block = units.partition_point(|unit| !unit.has_spans());
         self.read(&units[..first_block], &rests(units.iter(), next, newest_first), &mut repeats)?;

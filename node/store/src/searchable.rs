@@ -12,6 +12,7 @@ use crate::block::BlockRows;
 use crate::columns::ColumnError;
 use crate::escaped_rows;
 use crate::header::BlockEntry;
+use crate::sections::Tag;
 use crate::sort_rows::Row;
 use crate::tally::Tally;
 
@@ -39,8 +40,11 @@ pub(crate) fn encode(rows: &[Row<'_>], entry: &mut BlockEntry, encoder: &mut Enc
         metadata_at: &metadata_at,
     };
     let encoded = encoder.encode(&rows)?;
-    entry.tally = Tally::of(&rows, entry.stream_ranges(), &entry.repeated, entry.first)
-        .filter(|tally| tally.is_small(timestamps.len()));
+    let tally = Tally::of(&rows, entry.stream_ranges(), &entry.repeated, entry.first);
+    if let Some((tally, sizes)) = tally.filter(|(tally, _)| tally.is_small(timestamps.len())) {
+        entry.tally = Some(tally);
+        entry.sections.insert(Tag::TallySizes, sizes);
+    }
     entry.filter_bytes = number(encoded.filter.len())?;
     escaped_rows::add(entry, &encoded.escaped_rows);
     Ok(encoded)

@@ -22,6 +22,8 @@ pub(crate) enum Tag {
     EscapedRows = 11,
     /// The positions of an extent's slices, see [`crate::slices`].
     Slices = 12,
+    /// The size of the lines in each cell of a block's [tally](crate::tally).
+    TallySizes = 13,
 }
 
 impl Sections {

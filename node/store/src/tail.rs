@@ -71,7 +71,7 @@ impl View<'_> {
         let (mut read, mut batches) = (Vec::with_capacity(batches.len()), batches.iter());
         let keys = batch_key(segment, *first).to_vec()..batch_key(segment, last + 1).to_vec();
         // The caller reads the remaining batches one by one, which shows the cause of an error.
-        let _ = self.read_values(Family::Tail, keys, &mut |value| {
+        let _ = self.read_values(Family::Tail, keys, 0, &mut |value| {
             let (Some((seq, entry)), [TAIL_VERSION, body @ ..]) = (batches.next(), value) else {
                 return Err(ReadError::Damaged);
             };

@@ -36,30 +36,36 @@ pub(crate) struct Cell {
 
 impl Tally {
     /// Counts the rows of a block, except the `repeated` ones. `streams` has the rows of each stream, and `first` is the first
-    /// time of the block. Returns `None` if it has too many streams, levels or names.
+    /// time of the block. Also returns the size of the lines in each cell, as varints. Returns `None` if it has too many streams,
+    /// levels or names.
     pub(crate) fn of(
         rows: &logmesh_blocks::Rows<'_>,
         streams: impl Iterator<Item = Range<usize>>,
         repeated: &[u32],
         first: i64,
-    ) -> Option<Self> {
+    ) -> Option<(Self, Vec<u8>)> {
         let mut tally = Self { levels: Vec::new(), other_names: Vec::new(), cells: Vec::new() };
         let level_of = tally.add_metadata(if rows.metadata.is_empty() { &[&[]] } else { rows.metadata })?;
         let mut repeated = repeated.iter().map(|row| *row as usize).peekable();
+        let mut sizes = Vec::new();
         for (stream, mut rest) in streams.enumerate() {
             while !rest.is_empty() {
                 let slot = slot_of(rows.timestamps[rest.start]);
                 let len = rows.timestamps[rest.clone()].partition_point(|time| slot_of(*time) == slot);
-                let mut counts = [0; LEVELS_MAX];
+                let mut counts = [(0, 0); LEVELS_MAX];
                 for row in rest.by_ref().take(len).filter(|row| repeated.next_if_eq(row).is_none()) {
-                    counts[level_of[rows.metadata_at.get(row).map_or(0, |at| *at as usize)]] += 1;
+                    let (count, bytes) = &mut counts[level_of[rows.metadata_at.get(row).map_or(0, |at| *at as usize)]];
+                    *count += 1;
+                    *bytes += rows.ends[row] - row.checked_sub(1).map_or(0, |before| rows.ends[before]);
                 }
                 let (stream, slot) = (stream.try_into().ok()?, (slot - slot_of(first)).try_into().ok()?);
-                let cells = (0..).zip(counts).map(|(level, count)| Cell { stream, slot, level, count });
-                tally.cells.extend(cells.filter(|cell| cell.count > 0));
+                for (level, (count, bytes)) in (0..).zip(counts).filter(|(_, (count, _))| *count > 0) {
+                    tally.cells.push(Cell { stream, slot, level, count });
+                    put_u64(&mut sizes, u64::from(bytes));
+                }
             }
         }
-        Some(tally)
+        Some((tally, sizes))
     }
 
     /// Whether reading the tally of a block with this many rows saves time.

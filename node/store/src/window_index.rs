@@ -29,12 +29,14 @@ pub(crate) struct WindowIndex<'a> {
     view: &'a View<'a>,
     pub(crate) window: Window,
     pub(crate) cover: Cover,
+    /// The index in [`Cover::tenants`], which is beyond them if the tenant has no streams.
     tenant: u32,
+    /// The number in the keys of the postings and lists: that of the tenant, with or without [`ROLLUPS`].
+    owner: u32,
     /// The number of the tenant's streams. Without streams, it has no pages.
     pub(crate) stream_count: u32,
     /// The stored cover, and the offset of its filter of labels.
     filter: (DBPinnableSlice<'a>, usize),
-    decoder: RefCell<Option<Decoder>>,
 }
 
 /// The data that an index describes.
@@ -44,8 +46,19 @@ pub(crate) struct Cover {
     pub(crate) segments: Vec<SegmentId>,
     /// All extents of these segments, in order.
     pub(crate) extents: Vec<Covered>,
-    /// The tenants, with their numbers of streams.
-    pub(crate) tenants: Vec<(String, u32)>,
+    pub(crate) tenants: Vec<CoveredTenant>,
+}
+
+/// A tenant of a [`Cover`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CoveredTenant {
+    pub(crate) name: String,
+    pub(crate) stream_count: u32,
+    /// A rollup is the sum of the streams that differ only in the `omitted` labels.
+    pub(crate) rollup_count: u32,
+    pub(crate) omitted: Vec<String>,
+    /// The union of [`Stream::shared`].
+    pub(crate) shared: Halves,
 }
 
 /// An extent of a [`Cover`].
@@ -111,14 +124,33 @@ impl View<'_> {
         let value = self.may_have_index(window).then(|| self.value(Family::Settings, &cover_key(window)))?.ok()??;
         let mut rest = value.strip_prefix(&[SETTING_VERSION])?;
         let cover: Cover = codec::decode_large(VERSION, take_bytes(&mut rest).ok()?).ok()?;
-        let found = (0..).zip(&cover.tenants).find(|(_, (name, _))| name == tenant);
-        let ((tenant, stream_count), start) = (found.map_or((0, 0), |(at, it)| (at, it.1)), value.len() - rest.len());
-        let (filter, decoder) = ((value, start), RefCell::default());
-        Some(WindowIndex { view: self, window, cover, tenant, stream_count, filter, decoder })
+        let at = cover.tenants.iter().take_while(|other| other.name != tenant).count();
+        let (stream_count, start) = (cover.tenants.get(at).map_or(0, |it| it.stream_count), value.len() - rest.len());
+        let (tenant, filter) = (at as u32, (value, start));
+        Some(WindowIndex { view: self, window, cover, tenant, owner: tenant, stream_count, filter })
     }
 }
 
 impl WindowIndex<'_> {
+    /// Calls `read` while the rollups take the place of the streams, if they have all labels that are needed.
+    pub(crate) fn with_rollups<T>(
+        &mut self,
+        is_needed: impl Fn(&str) -> bool,
+        read: impl FnOnce(&Self) -> T,
+    ) -> Option<T> {
+        let own = self.cover.tenants.get(self.tenant as usize)?;
+        let count = Some(own.rollup_count).filter(|count| *count > 0 && !own.omitted.iter().any(|it| is_needed(it)))?;
+        (self.owner, self.stream_count) = (self.tenant | ROLLUPS, count);
+        let result = read(self);
+        (self.owner, self.stream_count) = (self.tenant, own.stream_count);
+        Some(result)
+    }
+
+    /// Returns the times at which several blocks may have the same entry of the tenant.
+    pub(crate) fn shared(&self) -> Halves {
+        self.cover.tenants.get(self.tenant as usize).map_or(0, |own| own.shared)
+    }
+
     /// Returns the numbers of all streams that have the `required` labels, and possibly of others, in ascending order.
     pub(crate) fn candidates(&self, required: &[(&str, &str)]) -> Option<Vec<u32>> {
         let filter = &self.filter.0[self.filter.1..];
@@ -138,7 +170,7 @@ impl WindowIndex<'_> {
     }
 
     fn with_label(&self, hash: u32) -> Option<Vec<u32>> {
-        let page = self.page(IndexPage::Postings(self.tenant, hash % postings_pages(self.stream_count)))?;
+        let page = self.page(IndexPage::Postings(self.owner, hash % postings_pages(self.stream_count)))?;
         let (input, mut streams) = (&mut &page[..], Vec::new());
         while !input.is_empty() && streams.is_empty() {
             let (other, mut gaps) = (u32::from_le_bytes(*take_array(input).ok()?), take_bytes(input).ok()?);
@@ -152,7 +184,7 @@ impl WindowIndex<'_> {
     /// Visits the streams with these ascending numbers.
     pub(crate) fn streams(&self, numbers: &[u32], mut visit: impl FnMut(u32, Stream<'_>) -> Option<()>) -> Option<()> {
         self.items(
-            |page| IndexPage::Streams(self.tenant, page),
+            |page| IndexPage::Streams(self.owner, page),
             numbers,
             |at, item| visit(numbers[at], Stream::of(item)?),
         )
@@ -167,18 +199,20 @@ impl WindowIndex<'_> {
     ) -> Option<()> {
         let mut counts = Vec::new();
         self.items(
-            |page| IndexPage::Counts(self.tenant, page),
+            |page| IndexPage::Counts(self.owner, page),
             numbers,
-            |at, mut item| {
-                counts.clear();
-                let mut bin = 0_u32;
-                while !item.is_empty() {
-                    bin = bin.checked_add(take_u32(&mut item).ok()?)?;
-                    counts.push((bin, take_u32(&mut item).ok()?));
-                }
-                visit(at, &counts)
-            },
+            |at, item| take_counts(item, &mut counts).and_then(|()| visit(at, &counts)),
         )
+    }
+
+    /// Returns for each of these ascending streams the size of the lines in each of its counts, as varints.
+    pub(crate) fn sizes(&self, numbers: &[u32]) -> Option<Vec<Vec<u8>>> {
+        let mut sizes = Vec::new();
+        let add = |_, item: &[u8]| {
+            sizes.push(item.to_vec());
+            Some(())
+        };
+        self.items(|page| IndexPage::Sizes(self.owner, page), numbers, add).map(|()| sizes)
     }
 
     /// Visits some items of a list that is cut into pages of [`PAGE_ITEMS`].
@@ -232,9 +266,10 @@ impl WindowIndex<'_> {
 
     fn page(&self, page: IndexPage) -> Option<Vec<u8>> {
         let value = self.view.value(Family::Extents, &index_key(self.window, page)).ok()??;
-        let decoder = &mut *self.decoder.borrow_mut();
-        *decoder = decoder.take().or_else(|| Decoder::new().ok());
-        decoder.as_mut()?.expand(&Column::take(&mut &value[..]).ok()?, PAGE_BYTES_MAX).ok()
+        DECODER.with_borrow_mut(|decoder| {
+            *decoder = decoder.take().or_else(|| Decoder::new().ok());
+            decoder.as_mut()?.expand(&Column::take(&mut &value[..]).ok()?, PAGE_BYTES_MAX).ok()
+        })
     }
 }
 
@@ -283,6 +318,28 @@ pub(crate) fn halves(window: Window, times: Times) -> Halves {
     if first > last { 0 } else { (2 << last) - (1 << first) }
 }
 
+/// Returns the times of each run of consecutive half minutes.
+pub(crate) fn runs_of(window: Window, mut set: Halves) -> impl Iterator<Item = Times> {
+    let start_of = move |half: u32| window.start().as_nanos() + i64::from(half) * HALF_MINUTE;
+    std::iter::from_fn(move || {
+        let start = set.trailing_zeros();
+        let end = start + set.checked_shr(start)?.trailing_ones();
+        set &= Halves::MAX.unbounded_shl(end);
+        Some(Times { first: start_of(start), last: start_of(end) - 1 })
+    })
+}
+
+/// Replaces `counts` with the indexes of bins and the counts in an item of [`IndexPage::Counts`].
+pub(crate) fn take_counts(mut item: &[u8], counts: &mut Vec<(u32, u32)>) -> Option<()> {
+    counts.clear();
+    let mut bin = 0_u32;
+    while !item.is_empty() {
+        bin = bin.checked_add(take_u32(&mut item).ok()?)?;
+        counts.push((bin, take_u32(&mut item).ok()?));
+    }
+    Some(())
+}
+
 /// Returns the key of a label in the postings.
 pub(crate) fn label_hash(name: &str, value: &str) -> u32 {
     XxHash3_64::oneshot_with_seed(XxHash3_64::oneshot(name.as_bytes()), value.as_bytes()) as u32
@@ -299,8 +356,15 @@ pub(crate) fn postings_pages(stream_count: u32) -> u32 {
     stream_count / (2 * PAGE_ITEMS) + 1
 }
 
+thread_local! {
+    /// Creating one takes longer than decompressing a page.
+    static DECODER: RefCell<Option<Decoder>> = const { RefCell::new(None) };
+}
+
+/// Added to the number of a tenant in the keys of its rollups.
+pub(crate) const ROLLUPS: u32 = 1 << 31;
 /// Readers ignore an index of another version, and the store builds it again.
-pub(crate) const VERSION: u8 = 2;
+pub(crate) const VERSION: u8 = 3;
 /// Maximum size of the filter of labels. Those of a month should fit into the cache of RocksDB.
 const FILTER_BYTES_MAX: usize = 12 << 10;
 /// Number of streams or extents in a page.

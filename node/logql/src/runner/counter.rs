@@ -43,6 +43,11 @@ impl Counter {
         Ok(Some(Self { leaves, fields, picker, needs_each_entry, cuts }))
     }
 
+    /// Returns whether the result may depend on a label of the streams.
+    pub fn needs_label(&self, name: &str) -> bool {
+        self.leaves.iter().any(|leaf| leaf.needs_label(name))
+    }
+
     /// Asks for each entry as a row of its own, with its time.
     pub fn each_entry(self) -> Self {
         Self { needs_each_entry: true, ..self }

@@ -107,6 +107,10 @@ impl LeafRunner {
         self.pipeline.reads_metadata(metadata)
     }
 
+    pub(super) fn needs_label(&self, name: &str) -> bool {
+        self.pipeline.needs_label(name) || self.matcher.iter().any(|matcher| matcher.needs_label(name))
+    }
+
     pub(super) fn needs_lengths(&self) -> bool {
         self.series.counts_bytes()
     }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use logmesh_api::explain::Explanation;
 use logmesh_logql::{Repeated, Source};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::TimeRange;
@@ -10,10 +11,11 @@ use logmesh_runtime::clock::Clock;
 use logmesh_store::Precision;
 use tracing::debug;
 
-use super::comparison::{Comparison, Continued, Share};
+use super::comparison::{Comparison, Continued, Share, Suspects};
 use super::footprints::Footprints;
-use super::messages::{FOOTPRINTS_MAX, NewsQuery, Stage, Surveyed, SuspectQuery};
-use super::{ENTRIES_MAX, HASHES_MAX, REPEATED_BYTES_MAX, Searched, partials};
+use super::indexed::Indexed;
+use super::messages::{Batches, FOOTPRINTS_MAX, NewsQuery, Stage, Surveyed, SuspectQuery};
+use super::{ENTRIES_MAX, Found, HASHES_MAX, REPEATED_BYTES_MAX, Searched, partials};
 use crate::coordinate::ScanResults;
 use crate::error::QueryError;
 use crate::service::QueryService;
@@ -23,7 +25,7 @@ use crate::wire::{Outcome, Work};
 /// Adds the repeated entries of `source` to `repeated`.
 pub(super) async fn compare(
     service: &QueryService,
-    scope: &Scope,
+    Found { scope, is_mirrored, explanation, .. }: &mut Found,
     source: &Source,
     repeated: &mut Repeated,
 ) -> Result<Searched, QueryError> {
@@ -31,8 +33,11 @@ pub(super) async fn compare(
     let moved = scope.pacing.only.as_ref().map(|only| only.node);
     let name = memory.name((&streams, scope.reading.is_gathered, moved, source.text()));
     let (selector, base) = (memory.name(&streams), memory.best(name, source.range()));
-    let mut search = Search { service, scope, source, was_complete: false, is_valid: true };
-    let (mut comparison, stage, suspects) = search.suspects(selector, base).await?;
+    let range = with_future(source.range());
+    // With only some segments, the indexes would make all entries of the others suspects.
+    let indexed = if *is_mirrored { Indexed::read(service, scope, source, range).await } else { None };
+    let mut search = Search { service, scope, source, range, explanation, was_complete: false, is_valid: true };
+    let (mut comparison, stage, suspects) = search.suspects(selector, base, indexed).await?;
     search.resolve(&mut comparison, stage, suspects).await?;
     repeated.extend(&comparison.repeated);
     let searched = comparison.skipped.map_or(Searched::All, |(_, why)| why);
@@ -46,6 +51,9 @@ struct Search<'a> {
     service: &'a QueryService,
     scope: &'a Scope,
     source: &'a Source,
+    /// The times to compare.
+    range: TimeRange,
+    explanation: &'a mut Explanation,
     /// Whether the answer with the new footprints was complete.
     was_complete: bool,
     /// Whether later queries may use the result. A node that has failed since its first answer may have other entries.
@@ -65,18 +73,29 @@ impl Search<'_> {
         &mut self,
         selector: u64,
         mut base: Arc<Comparison>,
+        mut indexed: Option<Indexed>,
     ) -> Result<(Comparison, Stage, Footprints), QueryError> {
         let (memory, mut was_outdated) = (&self.service.comparisons, false);
-        let mut precision = memory.precision(selector);
+        let (mut precision, mut repeats) = (memory.precision(selector), Footprints::default());
         loop {
+            if let Some(indexed) = indexed.take_if(|indexed| base.is_behind(indexed, self.range)) {
+                (base, repeats) = (Arc::new(Comparison::of_indexed(&indexed, self.range)), indexed.repeats);
+            }
             match self.continued(base.clone(), precision).await? {
                 Continued::Outdated(_) if was_outdated => base = Arc::new(Comparison::empty()),
                 Continued::Outdated(rest) => (base, was_outdated) = (Arc::new(rest), true),
-                Continued::Suspects(comparison, stage, suspects) => {
-                    let is_coarse = precision == Precision::Streams && !suspects.is_empty();
+                Continued::Suspects(comparison, Suspects { overlapping, stage, unlisted }) => {
+                    let mut is_coarse = precision == Precision::Streams && !overlapping.is_empty();
+                    let more = if is_coarse { Footprints::default() } else { unlisted.union(&repeats) };
+                    let more = self.of_shared_streams(more).await?;
+                    is_coarse |= precision == Precision::Streams && !more.intersection(&unlisted).is_empty();
                     memory.note(selector, precision, is_coarse || stage < Stage::Entries);
                     if !is_coarse {
-                        return Ok((comparison, stage, suspects));
+                        return Ok((
+                            comparison,
+                            if more.is_empty() { stage } else { Stage::Times },
+                            overlapping.union(&more),
+                        ));
                     }
                     precision = Precision::Pushes;
                 }
@@ -84,12 +103,22 @@ impl Search<'_> {
         }
     }
 
+    /// Narrows suspects to the streams that several scans have in their times.
+    async fn of_shared_streams(&mut self, suspects: Footprints) -> Result<Footprints, QueryError> {
+        let Some(range) = suspects.range() else { return Ok(suspects) };
+        let (selector, precision, footprints_max) = (self.source.selector(), Precision::Streams, self.share_max());
+        let query = NewsQuery { range, selector, known: Batches::new(), known_range: range, precision, footprints_max };
+        let answers = surveyed(self.ask_further(Work::News(Box::new(query))).await?);
+        Ok(self.overlaps(answers).await?.intersection(&suspects))
+    }
+
     /// Asks the nodes for the footprints that `base` lacks.
     async fn continued(&mut self, base: Arc<Comparison>, precision: Precision) -> Result<Continued, QueryError> {
         let (asked, selector, footprints_max) = (self.source.range(), self.source.selector(), self.share_max());
-        let (range, known_range) = (with_future(asked), base.range);
+        let (range, known_range) = (self.range, base.range);
         let query = NewsQuery { range, selector, known: base.known(range), known_range, precision, footprints_max };
         let results = self.service.scan(self.scope, Work::News(Box::new(query))).await?;
+        self.explanation.add(&results.explanation);
         self.was_complete = results.completeness.complete;
         let answers = surveyed(results);
         let bytes = answers.iter().map(Surveyed::size_bytes).sum::<usize>() + base.size_bytes();
@@ -153,11 +182,16 @@ impl Search<'_> {
         }
         let metrics = &self.service.metrics;
         if stage == Stage::Times { &metrics.compared_timestamps } else { &metrics.compared_lines }.inc_by(entries);
+        Ok(Narrowed::Suspects(self.overlaps(answers).await?.intersection(suspects)))
+    }
+
+    /// Returns the footprints that several answers have.
+    async fn overlaps(&self, answers: Vec<Surveyed>) -> Result<Footprints, QueryError> {
         let overlaps = self.compute(answers.iter().map(Surveyed::size_bytes).sum(), move || {
             let sets: Vec<_> = answers.iter().map(|it| Footprints::decode(&it.footprints)).collect::<Option<_>>()?;
             Some(Footprints::union_and_overlaps(&Vec::from_iter(&sets)).1)
         });
-        Ok(Narrowed::Suspects(overlaps.await?.intersection(suspects)))
+        overlaps.await
     }
 
     /// Fetches the entries of `suspects`, and adds those that several scans have to `comparison`.
@@ -177,7 +211,12 @@ impl Search<'_> {
         let part = self.source.entries(range, ENTRIES_MAX).map_err(QueryError::invalid)?;
         let suspects = suspects.coarsened(ENTRIES_MAX as usize).encode();
         let query = SuspectQuery { part, suspects, stage, entries_max: self.share_max() };
-        let results = self.service.scan(self.scope, Work::Suspects(Box::new(query))).await?;
+        self.ask_further(Work::Suspects(Box::new(query))).await
+    }
+
+    async fn ask_further(&mut self, work: Work) -> Result<ScanResults, QueryError> {
+        let results = self.service.scan(self.scope, work).await?;
+        self.explanation.add(&results.explanation);
         self.is_valid &= results.completeness.complete || !self.was_complete;
         Ok(results)
     }

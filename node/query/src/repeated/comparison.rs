@@ -2,14 +2,17 @@
 //! and times that are new. It holds for as long as the same scans read its batches, with the same deletions.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use logmesh_logql::Repeated;
 use logmesh_protocol::segment::Window;
+use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_store::Footprint;
 
 use super::Searched;
 use super::footprints::Footprints;
+use super::indexed::Indexed;
 use super::messages::{Batches, SEGMENT_BYTES, SegmentKey, Stage};
 
 /// All entries in `range` that the batches of `shares` have are compared, apart from the skipped ones.
@@ -20,6 +23,10 @@ pub(super) struct Comparison {
     /// Includes `asked`.
     pub(super) range: TimeRange,
     shares: Vec<Share>,
+    /// The batches that indexes had compared when the comparison began.
+    indexed: Arc<Batches>,
+    /// The times of their entries, for which the shares have no footprints.
+    unlisted: Footprints,
     /// The entries that several shares have.
     pub(super) repeated: Repeated,
     /// The times at which a limit has prevented the comparison, and the limit.
@@ -37,17 +44,49 @@ pub(super) struct Share {
 
 /// The outcome of [`Comparison::continued`].
 pub(super) enum Continued {
-    /// The comparison is finished when these suspects have passed this stage and the later ones.
-    Suspects(Comparison, Stage, Footprints),
+    /// The comparison is finished when the suspects have passed their stages.
+    Suspects(Comparison, Suspects),
     /// Some of the comparison does not hold any more. This is the rest, for which the nodes must be asked again.
     Outdated(Comparison),
+}
+
+/// The new entries that another share may have, too.
+pub(super) struct Suspects {
+    /// Those that overlap with its footprints, and the first stage that they need.
+    pub(super) overlapping: Footprints,
+    pub(super) stage: Stage,
+    /// Those at times for which it may lack footprints.
+    pub(super) unlisted: Footprints,
 }
 
 impl Comparison {
     /// Returns a comparison of nothing.
     pub(super) fn empty() -> Self {
         let range = TimeRange { start: Timestamp::MIN, end: Timestamp::MIN };
-        Self { asked: range, range, shares: Vec::new(), repeated: Repeated::default(), skipped: None }
+        let (shares, indexed, unlisted, repeated) = Default::default();
+        Self { asked: range, range, shares, indexed, unlisted, repeated, skipped: None }
+    }
+
+    /// Returns a comparison of the indexed segments, apart from their repeats.
+    pub(super) fn of_indexed(Indexed { segments, .. }: &Indexed, range: TimeRange) -> Self {
+        let times = segments.iter().map(|(.., (first, last))| Footprint::of_times(0, *first, *last)).collect();
+        let indexed = Arc::new(segments.iter().map(|(segment, seqs, _)| (*segment, seqs.clone())).collect());
+        Self { range, indexed, unlisted: Footprints::of(vec![times]), ..Self::empty() }
+    }
+
+    /// Returns whether a query of `range` has less left to compare if it begins with the indexed segments instead.
+    pub(super) fn is_behind(&self, indexed: &Indexed, range: TimeRange) -> bool {
+        let (mut known, mut gained) = (self.known(range), 0);
+        for (segment, seqs, (first, last)) in &indexed.segments {
+            let (start, end) = (Timestamp::from_nanos(*first), Timestamp::from_nanos(last.saturating_add(1)));
+            let needed = TimeRange { start: start.max(range.start), end: end.min(range.end) };
+            let is_skipped = self.skipped.is_some_and(|(skipped, _)| common_nanos(skipped, needed) > 0)
+                && self.indexed.get(segment) != Some(seqs);
+            let own =
+                known.remove(segment).filter(|_| !is_skipped && common_nanos(needed, self.range) == needed.nanos());
+            gained += seqs.difference(&own.unwrap_or_default()).len();
+        }
+        gained > known.values().map(SeqSet::len).sum()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -56,7 +95,7 @@ impl Comparison {
 
     /// Returns the compared batches of the windows that overlap with `range`.
     pub(super) fn known(&self, range: TimeRange) -> Batches {
-        let mut known = Batches::new();
+        let mut known = if self.is_empty() { Batches::clone(&self.indexed) } else { Batches::new() };
         for (segment, seqs) in self.shares.iter().flat_map(|share| &share.batches) {
             if is_read(segment, range) {
                 known.entry(*segment).and_modify(|known| *known = known.union(seqs)).or_insert_with(|| seqs.clone());
@@ -67,7 +106,10 @@ impl Comparison {
 
     /// Continues the comparison for other times. `news` has all batches of each scan, but only the footprints that are new.
     pub(super) fn continued(&self, (asked, range): (TimeRange, TimeRange), mut news: Vec<Share>) -> Continued {
-        if !self.is_empty() && !self.align(&mut news) {
+        // An index does not note the equal entries within a block.
+        let is_divided = |segment| news.iter().filter(|share| share.batches.contains_key(segment)).count() > 1;
+        let holds = if self.is_empty() { !self.indexed.keys().any(is_divided) } else { self.align(&mut news) };
+        if !holds {
             return Continued::Outdated(Self::empty());
         }
         let moved = self.shares.iter().zip(&news).flat_map(|(old, new)| old.lacking_in(new));
@@ -86,10 +128,13 @@ impl Comparison {
             asked,
             range,
             shares: news,
+            indexed: self.indexed.clone(),
+            unlisted: self.unlisted.within(range),
             repeated: self.repeated.filtered(|time| range.contains(time)),
             skipped: self.skipped.filter(|(skipped, _)| common_nanos(*skipped, range) > 0),
         };
-        Continued::Suspects(next, stage.unwrap_or(Stage::Entries), suspects)
+        let (stage, unlisted) = (stage.unwrap_or(Stage::Entries), new.during(&next.unlisted));
+        Continued::Suspects(next, Suspects { overlapping: suspects, stage, unlisted })
     }
 
     /// Notes that a limit prevents the comparison of these suspects.
@@ -114,8 +159,11 @@ impl Comparison {
     /// Returns the approximate size in memory.
     pub(super) fn size_bytes(&self) -> usize {
         let footprints: usize = self.shares.iter().map(|share| share.footprints.len()).sum();
-        let shares = footprints * size_of::<Footprint>() + size_of_val(&self.shares[..]);
-        size_of::<Self>() + shares + self.segment_count() * SEGMENT_BYTES + self.repeated.size_bytes()
+        let shares = (footprints + self.unlisted.len()) * size_of::<Footprint>() + size_of_val(&self.shares[..]);
+        size_of::<Self>()
+            + shares
+            + (self.segment_count() + self.indexed.len()) * SEGMENT_BYTES
+            + self.repeated.size_bytes()
     }
 
     /// Sorts `news` like the shares that they continue. Returns false if the number of scans or their deletions differ.
@@ -135,7 +183,8 @@ impl Comparison {
     fn without(&self, windows: &BTreeSet<Window>) -> Self {
         let mut shares = self.shares.clone();
         shares.iter_mut().for_each(|share| share.batches.retain(|segment, _| !windows.contains(&segment.window)));
-        Self { shares, repeated: self.repeated.filtered(|time| !windows.contains(&Window::of(time))), ..*self }
+        let repeated = self.repeated.filtered(|time| !windows.contains(&Window::of(time)));
+        Self { shares, repeated, indexed: self.indexed.clone(), unlisted: self.unlisted.clone(), ..*self }
     }
 }
 

@@ -10,6 +10,7 @@ use logmesh_store::Precision;
 use parking_lot::Mutex;
 
 use super::comparison::{Comparison, common_nanos};
+use super::messages::SEGMENTS_MAX;
 
 /// The memory of a coordinator. Its keys are results of [`Comparisons::name`].
 pub(crate) struct Comparisons {
@@ -132,8 +133,6 @@ impl Kept {
 
 /// Maximum comparisons of the same entries. An answer in parts needs one for each slice.
 const RANGES_MAX: usize = 64;
-/// Maximum segments of a remembered comparison, because a request lists them. They take about 1 MB there.
-const SEGMENTS_MAX: usize = 1 << 16;
 /// Number of misses from which the nodes return a footprint for each entry. A single miss can be chance.
 const MISSES_MAX: u8 = 2;
 /// The time after which a selector begins with the lowest precision again.

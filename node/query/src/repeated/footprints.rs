@@ -109,6 +109,16 @@ impl Footprints {
         Self(clipped.filter(|footprint| footprint.first <= footprint.last).collect())
     }
 
+    /// Cuts off the ends of the footprints that are outside `times`, which are those of one stream.
+    pub(super) fn during(&self, times: &Self) -> Self {
+        let clip = |it: &Footprint| {
+            let met = &times.0[times.0.partition_point(|time| time.last < it.first)..];
+            let met = &met[..met.partition_point(|time| time.first <= it.last)];
+            Some(Footprint { first: it.first.max(met.first()?.first), last: it.last.min(met.last()?.last), ..*it })
+        };
+        Self(self.iter().filter_map(clip).collect())
+    }
+
     /// Divides the footprints into at most `count` sets, by time or else by their number. Returns one if that is impossible.
     pub(super) fn split(&self, count: u64) -> Vec<Self> {
         let Some(range) = self.range().filter(|range| range.nanos() > 1) else {

@@ -90,3 +90,5 @@ impl Surveyed {
 pub(super) const SEGMENT_BYTES: usize = 80;
 /// Maximum footprints that all nodes together return for one request. They take 32 MB.
 pub(crate) const FOOTPRINTS_MAX: u64 = 1_000_000;
+/// Maximum compared segments that a request lists. They take about 1 MB there.
+pub(super) const SEGMENTS_MAX: usize = 1 << 16;

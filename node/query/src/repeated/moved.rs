@@ -21,7 +21,7 @@ pub(super) async fn compare_parts(service: &QueryService, scope: &Scope, part: &
         let scope =
             Scope { pacing: Pacing { only, ..Pacing::default() }, reading: Reading::default(), ..scope.clone() };
         let found = Box::pin(repeated(service, &scope, part)).await;
-        found.warning(&unknown).into_iter().for_each(|why| results.completeness.note_unsure(why));
+        found.warn(&unknown, &mut results.completeness);
         results.repeated_in_parts.extend(found.rows);
     }
 }

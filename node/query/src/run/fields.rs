@@ -23,7 +23,7 @@ impl Run<'_> {
         let scan = part.scan().map_err(|error| error.to_string())?;
         let counter = scan.counter(self.cancelled).map_err(|error| error.to_string())?.ok_or("not a scan of fields")?;
         let (lines, counting): (_, &dyn Counting) = match scan.shorten() {
-            _ if reads_lines => (LineText::Lines, &EachEntry { reads_metadata: true }),
+            _ if reads_lines => (LineText::Lines, &EachEntry),
             _ if !scan.needs_lines() => (LineText::Lengths, &counter.each_entry()),
             shorten => (shorten.map_or(LineText::Lines, LineText::Excerpts), &counter.each_entry()),
         };
@@ -52,7 +52,7 @@ impl Run<'_> {
             reader.failure().map_or(Ok(()), |error| Err(error.to_string()))?;
             Ok(if reader.needs_text() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         };
-        let read = self.scan(&wanted, Receiver::Unordered(&add))?;
+        let read = self.scan(&wanted, Receiver::Unordered(&add, &|_| true))?;
         let used = workers.into_iter().filter_map(Mutex::into_inner);
         let workers: Option<_> = used.map(|(reader, worker)| (!reader.needs_text()).then_some(worker)).collect();
         Ok(workers.map(|workers| (read, workers)))

@@ -93,7 +93,7 @@ impl Run<'_> {
         let suspects = &Footprints::decode(&query.suspects).ok_or("malformed footprints")?;
         let scan = query.part.scan().map_err(|error| error.to_string())?;
         let is_suspect = |labels: &Labels| !suspects.of_stream(Repeated::hash_of_stream(labels)).is_empty();
-        let each_entry: &dyn Counting = &EachEntry { reads_metadata: true };
+        let each_entry: &dyn Counting = &EachEntry;
         let wanted = RowRequest {
             range: query.part.range(),
             matches: &|labels| query.part.matches(labels) && is_suspect(labels),

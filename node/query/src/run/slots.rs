@@ -25,7 +25,7 @@ impl Run<'_> {
             condition: Some(scan.condition()),
             newest_first: false,
             lines: LineText::Lines,
-            counting: Some(&EachEntry { reads_metadata: true }),
+            counting: Some(&EachEntry),
         };
         match &query.wanted {
             Wanted::Counts => self

@@ -17,7 +17,7 @@ use thiserror::Error;
 use crate::db::Db;
 use crate::directory::DATABASE;
 use crate::error::{ReadError, SealError, WriteError};
-use crate::keys::{Contents, Family, PACK_KEY_BYTES, Pack};
+use crate::keys::{Contents, Family, PACK_KEY_BYTES, Pack, cover_key};
 use crate::marks::{Reach, window_of};
 use crate::salvage;
 use crate::seal::{Priority, seal};
@@ -71,7 +71,8 @@ impl Purge<'_> {
             self.compact(family, self.windows.iter().map(bounds).collect())?;
         }
         self.compact(Family::Quarantine, vec![all_keys()])?;
-        self.compact(Family::Settings, Vec::from_iter(includes_settings.then(all_keys)))?;
+        let covers = self.windows.iter().map(|windows| (cover_key(*windows.start()), cover_key(*windows.end())));
+        self.compact(Family::Settings, covers.chain(includes_settings.then(all_keys)).collect())?;
         self.await_deletion(&logs)
     }
 

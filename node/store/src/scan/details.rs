@@ -30,6 +30,8 @@ pub struct ScanDetails {
     pub lines_rebuilt: u64,
     /// The size of the lines that were searched in batches, because they are not sealed yet.
     pub unsealed_bytes: u64,
+    /// Whether [`ScanRequest::matches`](crate::ScanRequest::matches) has seen sums of streams instead of some streams.
+    pub has_rollups: bool,
     /// The time for finding the blocks of the matching streams. A search for an id consults most indexes within it.
     pub planning: Duration,
     /// The time for indexes and filters.
@@ -56,6 +58,7 @@ impl ScanDetails {
         }
         self.lines_rebuilt += other.lines_rebuilt;
         self.unsealed_bytes += other.unsealed_bytes;
+        self.has_rollups |= other.has_rollups;
         self.planning += other.planning;
         self.skipping += other.skipping;
         self.total += other.total;

@@ -11,6 +11,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::cores::{self, on_core};
 use crate::db::View;
+use crate::reads::Reads;
 
 /// Runs `work` for each item, and passes its index and result to `sink`, in the order of the items. Ends when `sink`
 /// breaks.
@@ -42,7 +43,8 @@ pub(crate) fn in_order<T: Sync, R: Send>(
     let state = Mutex::new(State { first: next, results: VecDeque::new(), end: items.len(), is_slow: false });
     let queue = Queue { pace, state, changed: Condvar::new(), work: &|at| work(&items[at]) };
     pace.calls().fetch_add(1, Ordering::Relaxed);
-    thread::scope(|scope| {
+    let helped = &Mutex::new(Reads::default());
+    let flow = thread::scope(|scope| {
         let (_stop, queue, lowers_at) = (Stop(&queue), &queue, cores::lowers_at());
         let (mut running, most) = (1, if cores::has_core() { 1 } else { items.len() - next });
         (next..items.len()).try_for_each(|at| {
@@ -52,13 +54,17 @@ pub(crate) fn in_order<T: Sync, R: Send>(
             }
             while running < most.min(if is_slow { threads.max(BLOCK_THREADS) } else { threads }) {
                 // If a thread cannot start, the others do its work.
-                let _ =
-                    thread::Builder::new().name("scan".to_owned()).spawn_scoped(scope, move || queue.help(lowers_at));
+                let _ = thread::Builder::new().name("scan".to_owned()).spawn_scoped(scope, move || {
+                    let (((), reads), mut all) = (Reads::of(|| queue.help(lowers_at)), helped.lock());
+                    *all = all.plus(reads);
+                });
                 running += 1;
             }
             sink(at, queue.take())
         })
-    })
+    });
+    helped.lock().note();
+    flow
 }
 
 /// How many threads work on items.

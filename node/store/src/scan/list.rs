@@ -69,9 +69,8 @@ pub(crate) fn label_texts(
     segments: &[SegmentId],
     sink: &mut dyn FnMut(&str),
 ) -> Vec<SegmentId> {
-    beyond_indexes(view, request, segments, |index, same| {
-        let is_whole = index.cover.segments.iter().all(|segment| same.binary_search(segment).is_ok());
-        let (mut names, within) = (is_whole.then(|| index.names())??, index.within(&request.range));
+    beyond_indexes(view, request, segments, |index, _| {
+        let (mut names, within) = (index.names()?, index.within(&request.range));
         let texts = match name.map(|name| names.remove(name)) {
             None => names.into_iter().map(|(name, (active, _))| (name, active)).collect(),
             Some(Some((_, values))) => values?,

@@ -18,6 +18,7 @@ use crate::catalog::Times;
 use crate::contents::Narrowed;
 use crate::scan::outcome::Findings;
 use crate::scan::plan::{Planner, bounds_of};
+use crate::scan::suspects::meets;
 use crate::window_index::{Bins, Halves, PAGE_ITEMS, WindowIndex, halves};
 
 /// The answer of the index of a window.
@@ -27,8 +28,10 @@ pub(super) struct Narrowing {
     pub(super) segments: Vec<(SegmentId, Narrowed)>,
     /// See [`Planner::times`].
     pub(super) times: Vec<(SegmentId, (i64, i64))>,
+    /// See [`Planner::compared`].
+    pub(super) compared: Vec<(SegmentId, Halves)>,
     /// The counts of the other extents.
-    pub(super) rows: Rows,
+    pub(super) rows: Vec<Rows>,
     pub(super) findings: Findings,
 }
 
@@ -59,17 +62,14 @@ impl<'a> Narrower<'a> {
         let request = planner.request;
         let needs_no_text = request.tests.is_empty() && matches!(request.lines, LineText::Lengths);
         let may_count = is_unordered && needs_no_text && request.suspects.is_none();
-        Self {
-            planner,
-            counting: request.counting.filter(|it| may_count && !it.needs_lengths()),
-            known: Mutex::default(),
-        }
+        Self { planner, counting: request.counting.filter(|_| may_count), known: Mutex::default() }
     }
 
     /// Returns `None` if the window of these sorted segments has no usable index.
     pub(super) fn narrow(&self, segments: &[SegmentId]) -> Option<Narrowing> {
         let Planner { view, request, skipper, .. } = self.planner;
-        let (index, mut found) = (view.window_index(segments.first()?.window, request.tenant)?, Narrowing::default());
+        let (mut index, mut found) =
+            (view.window_index(segments.first()?.window, request.tenant)?, Narrowing::default());
         let cover = &index.cover;
         let is_requested = Vec::from_iter(cover.segments.iter().map(|segment| segments.binary_search(segment).is_ok()));
         let mut needed = Vec::from_iter(cover.extents.iter().map(|extent| {
@@ -78,15 +78,12 @@ impl<'a> Narrower<'a> {
                 && extent.times().overlaps(&request.range)
                 && self.planner.needs_any((first, last))
         }));
-        let candidates = if needed.contains(&true) { index.candidates(request.required)? } else { Vec::new() };
-        let mut streams = None;
-        if candidates.is_empty() {
-            needed.fill(false);
-        } else if self.counting.is_some() || self.is_selective(&index, &candidates)? {
-            let matched = self.matched(&index, &candidates)?;
-            self.by_streams(&index, (segments, &matched), &mut needed, &mut found)?;
-            streams = Some(matched.numbers);
+        let matched = self.by_labels(&mut index, segments, &mut needed, &mut found)?;
+        let (cover, shared) = (&index.cover, matched.as_ref().map_or(index.shared(), |matched| matched.shared));
+        if request.counting.is_some() && needed.contains(&true) {
+            found.compared.extend(cover.segments.iter().map(|segment| (*segment, shared)));
         }
+        let streams = matched.map(|matched| matched.numbers);
         let mut sliced = BTreeMap::new();
         if needed.contains(&true) && (streams.is_some() || !skipper.is_empty()) {
             sliced.extend(index.sliced());
@@ -107,6 +104,33 @@ impl<'a> Narrower<'a> {
         Some(Narrowing { segments: Narrowed::with_slices(cover, &needed, sliced), ..found })
     }
 
+    /// Counts entries, from the rollups if possible, and rules out extents. Returns the matching streams if it has looked at them.
+    fn by_labels(
+        &self,
+        index: &mut WindowIndex<'_>,
+        segments: &[SegmentId],
+        needed: &mut [bool],
+        found: &mut Narrowing,
+    ) -> Option<Option<Matched>> {
+        let (request, mut counted) = (self.planner.request, self.counting.map(|_| segments));
+        let candidates = if needed.contains(&true) { index.candidates(request.required)? } else { Vec::new() };
+        if counted.is_some() && candidates.len() > FEW_STREAMS_MAX.min(index.stream_count as usize / FEW_PARTS) {
+            let by_rollups = |index: &WindowIndex<'_>| {
+                let matched = self.matched(index, &index.candidates(request.required)?)?;
+                found.findings.details.has_rollups = !matched.numbers.is_empty();
+                self.by_streams(index, (counted.take(), &matched), needed, found)
+            };
+            index.with_rollups(request.needs_label, by_rollups).unwrap_or(Some(()))?;
+        }
+        if candidates.is_empty() || !needed.contains(&true) {
+            needed.fill(false);
+        } else if counted.is_some() || request.suspects.is_some() || self.is_selective(index, &candidates)? {
+            let matched = self.matched(index, &candidates)?;
+            return self.by_streams(index, (counted, &matched), needed, found).map(|()| Some(matched));
+        }
+        Some(None)
+    }
+
     /// Whether the scan reads all batches of an extent.
     fn is_whole(&self, id: &ExtentId) -> bool {
         self.planner.only(&id.segment).is_none_or(|only| only.is_superset(&id.seqs()))
@@ -116,7 +140,12 @@ impl<'a> Narrower<'a> {
     fn is_selective(&self, index: &WindowIndex<'_>, candidates: &[u32]) -> Option<bool> {
         let first = &candidates[..candidates.len().min(PAGE_ITEMS as usize)];
         let are_few = candidates.len() * FEW_PARTS <= index.stream_count as usize;
-        Some(are_few || self.matched(index, first)?.numbers.len() * FEW_PARTS <= first.len())
+        // An id rules out more, and costs less.
+        Some(
+            are_few
+                || !self.planner.skipper.has_id()
+                    && self.matched(index, first)?.numbers.len() * FEW_PARTS <= first.len(),
+        )
     }
 
     fn matched(&self, index: &WindowIndex<'_>, candidates: &[u32]) -> Option<Matched> {
@@ -143,20 +172,29 @@ impl<'a> Narrower<'a> {
         Some(matched)
     }
 
-    /// Rules out the extents that have no matching stream, and those whose entries it counts.
+    /// Rules out the extents that have no matching stream. Given the segments of the scan, also those whose entries it counts.
     fn by_streams(
         &self,
         index: &WindowIndex<'_>,
-        (segments, matched): (&[SegmentId], &Matched),
+        (segments, matched): (Option<&[SegmentId]>, &Matched),
         needed: &mut [bool],
         found: &mut Narrowing,
     ) -> Option<()> {
         let bins = index.bins()?;
-        let mut counter = self.counter(index, (segments, matched), &bins, needed);
+        let mut counter = segments.and_then(|segments| self.counter(index, (segments, matched), &bins, needed));
+        let needs_sizes = counter.is_some() && self.counting.is_some_and(Counting::needs_lengths);
+        let sizes = if needs_sizes { index.sizes(&matched.numbers)? } else { Vec::new() };
         let mut is_filled = vec![false; bins.bins.len()];
         index.counts(&matched.numbers, |at, counts| {
-            counts.iter().try_for_each(|(bin, _)| is_filled.get_mut(*bin as usize).map(|it| *it = true))?;
-            counter.take_if(|counter| !counter.add(&matched.labels[at], counts));
+            let suspects = self.planner.request.suspects.map(|suspects| suspects.of(&matched.labels[at]));
+            for (bin, _) in counts {
+                let own = bins.bins.get(*bin as usize)?;
+                let times = suspects.map(|suspects| (suspects, index.times_of(own)));
+                is_filled[*bin as usize] |= times.is_none_or(|(suspects, it)| meets(suspects, it.first, it.last));
+            }
+            counter.take_if(|counter| {
+                counter.add(&matched.labels[at], counts, sizes.get(at).map(Vec::as_slice)).is_none()
+            });
             Some(())
         })?;
         let mut remains = vec![false; needed.len()];
@@ -172,8 +210,8 @@ impl<'a> Narrower<'a> {
             }
         }
         needed.iter_mut().zip(remains).for_each(|(is_needed, remains)| *is_needed &= remains);
-        found.rows = counter.map(|counter| counter.rows).unwrap_or_default();
-        outcome.rows_scanned = found.rows.counts.iter().copied().map(u64::from).sum();
+        found.rows.extend(counter.into_iter().flat_map(Counter::finish));
+        outcome.rows_scanned = found.rows.iter().flat_map(|rows| &rows.counts).copied().map(u64::from).sum();
         outcome.bytes_scanned = outcome.rows_scanned * bins.mean_line_bytes;
         Some(())
     }
@@ -213,3 +251,5 @@ impl<'a> Narrower<'a> {
 const FEW_PARTS: usize = 8;
 /// Maximum size of the labels that a thread remembers from one window to the next.
 const KNOWN_BYTES_MAX: usize = 2 << 20;
+/// Maximum streams that are counted one by one although they have rollups. A coordinator saves a scan if it knows them.
+const FEW_STREAMS_MAX: usize = 128;

@@ -23,6 +23,7 @@ use crate::scan::in_order::{Pace, in_order};
 use crate::scan::outcome::Findings;
 use crate::scan::skip::{Skipper, Verdict};
 use crate::scan::{ScanCaches, ScanRequest};
+use crate::window_index::Halves;
 
 /// Finds the units of a scan. Threads can share it.
 pub(crate) struct Planner<'a> {
@@ -37,6 +38,8 @@ pub(crate) struct Planner<'a> {
     /// The first and last times of the next segments, as far as indexes have them. Empty for a scan that counts entries, which
     /// must compare a whole window. Other scans can end a round before these segments.
     pub(crate) times: RwLock<BTreeMap<SegmentId, (i64, i64)>>,
+    /// The next segments that indexes have compared with each other, with the times at which they may have equal entries.
+    pub(crate) compared: RwLock<BTreeMap<SegmentId, Halves>>,
 }
 
 /// The plan for some segments.
@@ -81,8 +84,8 @@ impl<'a> Planner<'a> {
         request: &'a ScanRequest<'a>,
         filter: &'a LineFilter<'a>,
     ) -> Self {
-        let (unerased, narrowed, times) = Default::default();
-        Self { view, caches, request, filter, skipper: Skipper::new(request), unerased, narrowed, times }
+        let (unerased, narrowed, times, compared) = Default::default();
+        Self { view, caches, request, filter, skipper: Skipper::new(request), unerased, narrowed, times, compared }
     }
 
     /// Returns the earliest and latest timestamp that the records of a segment can have.
@@ -299,6 +302,8 @@ pub(crate) struct Unit {
     pub(crate) source: Source,
     /// The times at which other units may have the same entries. Only known for scans that count entries.
     pub(crate) shared: Vec<Shared>,
+    /// Whether an index shows that no other unit has one of its entries.
+    pub(crate) is_distinct: bool,
 }
 
 /// Times at which several units may have the same entries of a stream.
@@ -311,7 +316,7 @@ pub(crate) struct Shared {
 
 impl Unit {
     pub(crate) fn new(first: i64, last: i64, source: Source) -> Self {
-        Self { first, last, source, shared: Vec::new() }
+        Self { first, last, source, shared: Vec::new(), is_distinct: false }
     }
 
     /// Whether the unit is a block, and the scan reads few streams of its extent.

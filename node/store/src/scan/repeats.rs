@@ -157,9 +157,9 @@ impl Repeats {
     }
 }
 
-/// Calls `visit` for each matching stream of each block, with its span and the indexes of the block and the stream.
+/// Calls `visit` for each matching stream of the blocks that may have repeats, with its span and the indexes of both.
 fn for_each_span(blocks: &[Unit], mut visit: impl FnMut(&Arc<Labels>, Span, (usize, usize))) {
-    for (at, unit) in blocks.iter().enumerate() {
+    for (at, unit) in blocks.iter().enumerate().filter(|(_, unit)| !unit.is_distinct) {
         let Source::Block(chosen, block) = &unit.source else { continue };
         let entry = &chosen.listed.filed.header.blocks[*block];
         for (stream, labels) in chosen.matching(entry).enumerate() {

@@ -20,7 +20,7 @@ impl Unit {
         let entry = &chosen.listed.filed.header.blocks[*at];
         chosen.matching(entry).enumerate().any(|(stream, labels)| {
             let (span, footprints) = (entry.span(stream), labels.map_or(&[][..], |labels| suspects.of(labels)));
-            from(footprints, span.first).first().is_some_and(|footprint| footprint.first <= span.last)
+            meets(footprints, span.first, span.last)
         })
     }
 }
@@ -43,6 +43,11 @@ impl Search<'_> {
         }
         Ok(RowSet::Some(found))
     }
+}
+
+/// Whether one of the footprints overlaps with these times.
+pub(super) fn meets(footprints: &[Footprint], first: i64, last: i64) -> bool {
+    from(footprints, first).first().is_some_and(|footprint| footprint.first <= last)
 }
 
 /// Returns the footprints that do not end before `time`.

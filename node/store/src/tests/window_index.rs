@@ -21,7 +21,9 @@ use super::erasure::erase;
 use super::world::{ALWAYS, BatchRows, RowOf, World, at, segment, texts};
 use crate::directory::{DAMAGED, mark};
 use crate::keys::{Family, IndexPage, cover_key, extent_key, index_bounds, index_key};
-use crate::{Hiding, NewsRequest, Precision, ScanRequest, Settings, StreamRequest};
+use crate::pieces::StoredPart;
+use crate::window_index::ROLLUPS;
+use crate::{Hiding, NewsRequest, Precision, Reads, ScanRequest, Settings, StreamRequest};
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
@@ -50,6 +52,22 @@ proptest! {
             }
         }
     }
+
+    #[test]
+    fn an_index_marks_exactly_the_half_minutes_with_equal_entries(
+        pushes in vec(proptest::collection::btree_set((0..3_u8, 0..3_600_i64, "[a-h]{1,2}"), 300..900), 2..5),
+    ) {
+        // This memory needs several passes.
+        let settings = Settings { index_bytes_max: 40_000, block_bytes: 1 << 20, ..world().settings };
+        let (world, mut seen, mut expected) = (with(settings, DiskFormat::Seven), BTreeSet::new(), BTreeSet::new());
+        for (part, rows) in (0..).zip(pushes) {
+            expected.extend(rows.intersection(&seen).map(|(stream, second, _)| (u64::from(*stream), second / 30)));
+            seen.extend(rows.clone());
+            store(&world, part, rows.into_iter().map(|(stream, second, line)| (stream, at(second), Vec::new(), line)));
+        }
+        index(&world);
+        assert_eq!(repeats(&world), expected);
+    }
 }
 
 #[test]
@@ -64,7 +82,7 @@ fn counts_listings_and_searches_need_no_other_headers() {
     assert_eq!(ALL.streams(&world).len(), 200);
     let (segments, mut names) = (ALL.segments(), Vec::new());
     let request = StreamRequest { tenant: "default", range: ALWAYS, required: &[] };
-    assert_eq!(world.store.label_texts(request, None, &segments, &mut |name| names.push(name.to_owned())), []);
+    assert_eq!(world.store.label_texts(request, None, &segments[1..], &mut |name| names.push(name.to_owned())), []);
     assert_eq!(names, ["app", "zone"]);
     assert_eq!(world.store.batches(&segments, &ALWAYS).unwrap()[0], SeqSet::from_range(0..2));
     let latest = ScanRequest { newest_first: true, ..ScanRequest::new("default", ALWAYS, &segments) };
@@ -74,6 +92,48 @@ fn counts_listings_and_searches_need_no_other_headers() {
         world.scan(&ScanRequest { condition: Some(&id), ..ScanRequest::new("default", ALWAYS, &segments) });
     assert_eq!(found.iter().flat_map(texts).filter(|line| line.contains(&id_of(199))).count(), 3);
     assert_eq!(outcome.damaged, []);
+}
+
+#[test]
+fn entries_beyond_the_memory_of_a_comparison_stay_marked() {
+    for (index_bytes_max, expected) in [(20_000, vec![(0, 1)]), (200_000, vec![])] {
+        let world = with(Settings { index_bytes_max, block_bytes: 1 << 20, ..world().settings }, DiskFormat::Seven);
+        (0..2)
+            .for_each(|part| store(&world, part, (0..900).map(|row| (0, at(40), Vec::new(), format!("{part} {row}")))));
+        index(&world);
+        assert_eq!(Vec::from_iter(repeats(&world)), expected);
+    }
+}
+
+#[test]
+fn interleaved_pushes_are_counted_and_weighed_from_the_rollups() {
+    let world = world();
+    for part in 0..3 {
+        let row = |number: u32| ((number % 40) as u8, at(i64::from(3 * number + part)), Vec::new(), id_of(number));
+        store(&world, part, (0..400).map(row));
+    }
+    index(&world);
+    let (db, window) = (world.store.db(), segment(0).window);
+    let family = db.family(Family::Extents);
+    db.rocks.delete_range_cf(family, Vec::new(), index_bounds(window).0).unwrap();
+    db.rocks.delete_cf(family, index_key(window, IndexPage::Counts(0, 0))).unwrap();
+    let sum = |with_bytes| Question { by_app: false, with_bytes, ..ALL }.counts(&world).values().sum::<u64>();
+    assert_eq!([false, true].map(sum), [1_200, 1_200 * (1 + 32)]);
+}
+
+#[test]
+fn a_block_on_a_slow_disk_takes_few_reads() {
+    let world = with(Settings { block_bytes: 4 << 20, ..world().settings }, DiskFormat::Seven);
+    store(&world, 0, (0..40_000).map(|number| (0, at(1), Vec::new(), id_of(number))));
+    let view = world.store.db().view();
+    let filed = view.extent(&ExtentId { segment: segment(0), from: 0, to: 1 }).unwrap();
+    let [(single, many), (joined, few)] = [None, Some(1)].map(|waited| {
+        let part = StoredPart::new(&view, &filed, 1);
+        part.waited.set(waited);
+        Reads::of(|| part.whole().unwrap())
+    });
+    assert!(single == joined && many.count > 20 && few.count * 5 < many.count, "{few:?}, {many:?}");
+    assert!([few, many].iter().all(|reads| reads.bytes.abs_diff(single.len() as u64) < 20_000), "{few:?}, {many:?}");
 }
 
 #[test]
@@ -121,12 +181,13 @@ fn a_window_waits_for_its_index_while_a_header_cannot_be_read() {
 
 #[test]
 fn answers_are_right_without_any_one_page_and_beyond_the_memory_of_an_index() {
-    use IndexPage::{Bins, Counts, Postings, Slices, Streams};
-    for page in [Slices(0), Bins(0), Counts(0, 1), Streams(0, 1), Postings(0, 0), Postings(0, 1)] {
+    use IndexPage::{Bins, Counts, Postings, Sizes, Slices, Streams};
+    let pages = [Slices(0), Bins(0), Counts(0, 1), Streams(0, 1), Postings(0, 0), Postings(0, 1), Sizes(ROLLUPS, 0)];
+    let keys = pages.map(|page| (Family::Extents, index_key(segment(0).window, page)));
+    for (family, key) in keys.into_iter().chain([(Family::Settings, cover_key(segment(0).window))]) {
         let (world, _) = filled(world());
-        let db = world.store.db();
-        db.rocks.delete_cf(db.family(Family::Extents), index_key(segment(0).window, page)).unwrap();
-        [ALL, Question { stream: Some(7), ..ALL }].iter().for_each(|question| compare(&world, question));
+        world.store.db().rocks.delete_cf(world.store.db().family(family), key).unwrap();
+        KINDS.iter().for_each(|question| compare(&world, question));
     }
     let (world, _) = filled(with(Settings { index_bytes_max: 30_000, ..world().settings }, DiskFormat::Seven));
     let covered = world.store.db().view().window_index(segment(0).window, "default").unwrap().cover.segments.len();
@@ -142,7 +203,7 @@ fn an_index_waits_for_format_seven_and_then_covers_older_extents() {
         world.store.raise_format(DiskFormat::Seven).unwrap();
         index(&world);
         assert!(world.store.db().view().window_index(segment(0).window, "default").is_some());
-        [ALL, Question { stream: Some(7), ..ALL }].iter().for_each(|question| compare(&world, question));
+        KINDS.iter().for_each(|question| compare(&world, question));
     }
 }
 
@@ -152,13 +213,26 @@ struct Question {
     seconds: (i64, i64),
     step: i64,
     by_level: bool,
+    by_app: bool,
+    /// Whether to add the sizes of the lines to their number.
+    with_bytes: bool,
     is_hiding: bool,
     /// The part of a segment that is left out, and of one that is read from its second batch on.
     without: (u32, u32),
 }
 
-const ALL: Question =
-    Question { stream: None, seconds: (0, 3_600), step: 7_200, by_level: false, is_hiding: false, without: (9, 9) };
+const ALL: Question = Question {
+    stream: None,
+    seconds: (0, 3_600),
+    step: 7_200,
+    by_level: false,
+    by_app: true,
+    with_bytes: false,
+    is_hiding: false,
+    without: (9, 9),
+};
+const KINDS: [Question; 3] =
+    [ALL, Question { stream: Some(7), ..ALL }, Question { by_app: false, with_bytes: true, ..ALL }];
 
 impl Counting for Question {
     fn alike_until(&self, time: Timestamp) -> Option<Timestamp> {
@@ -175,7 +249,7 @@ impl Counting for Question {
     }
 
     fn needs_lengths(&self) -> bool {
-        false
+        self.with_bytes
     }
 }
 
@@ -190,6 +264,7 @@ impl Question {
         ask(ScanRequest {
             matches: &|labels| app.is_none() || labels.value("app") == app.as_deref(),
             required: &Vec::from_iter(app.iter().flat_map(|app| [("zone", "a"), ("app", app)])),
+            needs_label: &|name| name == "zone" || self.by_app || app.is_some(),
             only: Some(&[(segment(self.without.1), SeqSet::from_range(1..99))].into()),
             hiding: self.is_hiding.then_some(&Ending(b'a') as &dyn Hiding),
             ..ScanRequest::new("default", TimeRange { start, end }, &self.segments())
@@ -201,8 +276,10 @@ impl Question {
         let add = |rows: logmesh_base::rows::Rows| {
             for (stream, row) in rows.streams.iter().flat_map(|it| it.rows.clone().map(move |row| (it, row))) {
                 let level = self.by_level.then(|| rows.metadata_of(row));
-                let key = format!("{} {:?} {level:?}", stream.labels, self.alike_until(rows.timestamps[row]));
-                *counts.lock().entry(key).or_default() += rows.count_of(row);
+                let name = stream.labels.value(if self.by_app { "app" } else { "zone" });
+                let key = format!("{name:?} {:?} {level:?}", self.alike_until(rows.timestamps[row]));
+                *counts.lock().entry(key).or_default() +=
+                    rows.count_of(row) + u64::from(self.with_bytes) * rows.line_len(row) as u64;
             }
             ControlFlow::Continue(())
         };
@@ -234,7 +311,6 @@ impl Question {
     /// Checks that each entry of a batch that is not known has a footprint.
     fn check_footprints(&self, world: &World) {
         self.ask(|request @ ScanRequest { tenant, range, required, segments, only, .. }| {
-            let number = |labels: &Labels| labels.value("app")?.strip_prefix("app-")?.parse().ok();
             let news = world.store.news(NewsRequest {
                 streams: StreamRequest { tenant, range, required },
                 select: &number,
@@ -260,7 +336,7 @@ impl Question {
         self.ask(|ScanRequest { tenant, range, required, segments, matches, .. }| {
             let (request, mut apps) = (StreamRequest { tenant, range, required }, BTreeSet::new());
             let mut rest = segments.to_vec();
-            if required.is_empty() && self.by_level {
+            if required.is_empty() && self.by_level && segments == ALL.segments() {
                 rest =
                     world.store.label_texts(request, Some("app"), segments, &mut |app| _ = apps.insert(app.to_owned()));
             }
@@ -280,19 +356,24 @@ fn compare(world: &World, question: &Question) {
     let (with, listed) = (answer(), question.streams(world));
     let present = std::mem::take(&mut world.store.db().unindexed.lock().present);
     assert_eq!(with, answer(), "{question:?}");
-    assert!(with.0.keys().all(|key| listed.iter().any(|app| key.contains(app))), "{question:?}: {listed:?}");
+    assert!(
+        with.0.keys().all(|key| !question.by_app || listed.iter().any(|app| key.contains(app))),
+        "{question:?}: {listed:?}"
+    );
     world.store.db().unindexed.lock().present = present;
 }
 
 fn question() -> impl Strategy<Value = Question> {
     let seconds = prop_oneof![(0..1_i64, 3_600..3_601_i64), (0..300_i64, 300..700_i64)];
     let step = proptest::sample::select(vec![30, 45, 120, 7_200]);
-    (0..24_u8, seconds, step, any::<bool>(), 0..6, (0..12_u32, 0..12_u32)).prop_map(
-        |(stream, seconds, step, by_level, hiding, without)| Question {
+    (0..24_u8, seconds, step, any::<[bool; 3]>(), 0..6, (0..12_u32, 0..12_u32)).prop_map(
+        |(stream, seconds, step, [by_level, by_app, with_bytes], hiding, without)| Question {
             stream: (stream < 12).then_some(stream),
             seconds,
             step,
             by_level,
+            by_app,
+            with_bytes,
             is_hiding: hiding == 0,
             without,
         },
@@ -342,6 +423,24 @@ fn filled(world: World) -> (World, Vec<ExtentId>) {
     let extents = (0..8).map(seal).collect();
     index(&world);
     (world, extents)
+}
+
+/// Stores a segment of one extent.
+fn store(world: &World, part: u32, rows: impl Iterator<Item = RowOf>) {
+    world.append(&segment(part), 0, &[BatchRows { tenant: "default", chunks: vec![rows.collect()] }]);
+    world.store.seal(&segment(part), 0..1).unwrap();
+}
+
+/// Returns the streams and half minutes in which the index expects equal entries.
+fn repeats(world: &World) -> BTreeSet<(u64, i64)> {
+    let (request, half) =
+        (StreamRequest { tenant: "default", range: ALWAYS, required: &[] }, |time| (time - at(0)) / 30_000_000_000);
+    let found = world.store.compared(segment(0).window, &[request], &|_, labels| number(labels)).unwrap().repeats;
+    found.iter().flat_map(|it| (half(it.first)..=half(it.last)).map(|half| (it.stream, half))).collect()
+}
+
+fn number(labels: &Labels) -> Option<u64> {
+    labels.value("app")?.strip_prefix("app-")?.parse().ok()
 }
 
 fn id_of(stream: u32) -> String {

@@ -29,9 +29,8 @@ pub(super) fn rule_out(
     let (Planner { view, request, skipper, .. }, cover, mut labelled) = (planner, &index.cover, Labelled::new());
     let is_asked = |at: &u32| needed[*at as usize] && (skipper.has_id() || sliced.contains_key(&(*at as usize)));
     let (numbers, mut heads) = (Vec::from_iter((0..needed.len() as u32).filter(is_asked)), Vec::new());
-    request.condition.into_iter().for_each(|condition| add_labels(condition, &mut labelled));
-    let has_condition = request.condition.is_some_and(|condition| *condition != Condition::ALWAYS);
-    let names = (has_condition && !numbers.is_empty()).then(|| index.names()).flatten();
+    let tests_labels = request.condition.is_some_and(|condition| add_labels(condition, &mut labelled) > 0);
+    let names = (tests_labels && !numbers.is_empty()).then(|| index.names()).flatten();
     find_streams(index, names.as_ref().filter(|_| !sliced.is_empty()), &mut labelled)?;
     if !skipper.has_id() && labelled.values().all(|streams| streams.len() * FEW_PARTS > index.stream_count as usize) {
         return Some(());
@@ -69,13 +68,16 @@ pub(super) fn rule_out(
     flow.continue_value()
 }
 
-fn add_labels<'a>(condition: &'a Condition, labelled: &mut Labelled<'a>) {
+/// Returns the number of tests of labels.
+fn add_labels<'a>(condition: &'a Condition, labelled: &mut Labelled<'a>) -> usize {
     match condition {
-        Condition::All(parts) | Condition::Any(parts) => parts.iter().for_each(|part| add_labels(part, labelled)),
-        Condition::StreamLabel(name, Some(value)) if labelled.len() < LABELS_MAX => {
-            labelled.insert((name, value), Vec::new());
+        Condition::All(parts) | Condition::Any(parts) => parts.iter().map(|part| add_labels(part, labelled)).sum(),
+        Condition::StreamLabel(name, value) => {
+            let value = value.as_deref().filter(|_| labelled.len() < LABELS_MAX);
+            labelled.extend(value.map(|value| ((name.as_str(), value), Vec::new())));
+            1
         }
-        Condition::StreamLabel(..) | Condition::Text(_) | Condition::Value(_) | Condition::Field(_) => {}
+        Condition::Text(_) | Condition::Value(_) | Condition::Field(_) => 0,
     }
 }
 
