@@ -94,7 +94,7 @@ fn an_indexed_hour_is_compared_only_where_it_has_repeats_or_late_entries() {
     for node in &mut model.mesh.nodes {
         node.terminate();
         node.restart();
-        let is_indexed = || node.client().metric("logmesh_store_unindexed_windows") == Some(0.0);
+        let is_indexed = || node.client().metric("logmesh_store_unindexed_hours") == Some(0.0);
         eventually(LONG_TIMEOUT, "the hour is indexed", || is_indexed().then_some(()));
     }
     model.mesh.wait_met();
