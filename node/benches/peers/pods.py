@@ -165,7 +165,8 @@ def compare_mesh(binary: Path, logs: Cluster, table: Report) -> None:
             for (_, query), (name, runs) in product(questions_about(logs), [(f"{state}, first", 1), (state, RUNS)]):
                 timings = measure_in_turns({one: [query.logql], mesh: [query.logql]}, logs, query, runs)
                 alone, together = (timings[system.name].cpu_milliseconds for system in (one, mesh))
-                table.add(Row(name, query.name, TARGETS["mesh"], {Logmesh.name: together, "one node": alone}, query.held_out, alone))
+                values = {Logmesh.name: together, "one node": alone}
+                table.add(Row(name, query.name, TARGETS["mesh"], values, query.held_out, alone))
                 check_answers(table, name, query, timings)
 
 
