@@ -36,13 +36,16 @@ fn a_query_says_what_each_node_has_skipped_and_read() {
 }
 
 #[test]
-fn a_query_counts_its_reads_from_files() {
+fn only_a_reader_of_all_tenants_sees_the_reads_from_files() {
     let _turn = Weight::Light.turn();
-    let mut mesh = Mesh::start(1, &[SEAL_SOON]);
+    let mut mesh = Mesh::start(1, &[SEAL_SOON, ("LOGMESH_HTTP_AUTH", "tokens")]);
     fill(&[mesh.client(0)]);
     mesh.nodes[0].terminate();
     mesh.nodes[0].restart();
-    let explained = explain(&mesh.client(0), r#"sum(count_over_time({team=~".+"} |= "checkout" [9h]))"#);
+    let of_one = mesh.client(0).with_token(&create(&mesh.nodes[0], "--right read --tenant default"));
+    let [explained, hidden] = [mesh.client(0), of_one]
+        .map(|client| explain(&client.uncached(), r#"sum(count_over_time({team=~".+"} |= "checkout" [9h]))"#));
+    assert_eq!(["/blocks_read", "/disk/reads", "/disk/bytes"].map(|it| sum(&hidden, it) > 0), [true, false, false]);
     assert!(sum(&explained, "/disk/reads") >= 6, "{explained}");
     assert!(sum(&explained, "/disk/bytes") > sum(&explained, "/block_bytes_read"), "{explained}");
 }

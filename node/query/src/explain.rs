@@ -65,6 +65,9 @@ pub(super) fn for_client(mut explanation: Explanation, scope: &Scope, work: &Wor
     if !scope.shows_cost() {
         explanation = Explanation { restricted: true, ..Explanation::default() };
     }
+    if !scope.shows_reads {
+        explanation.nodes.iter_mut().flat_map(|scan| &mut scan.report).for_each(|it| it.disk = DiskTraffic::default());
+    }
     let blocks_read = explanation.nodes.iter().flat_map(|scan| &scan.report).map(|report| report.blocks_read);
     if let Work::Part(part) = work
         && (explanation.restricted || blocks_read.fold(0, u64::saturating_add) >= HINT_BLOCKS_MIN)

@@ -28,6 +28,8 @@ pub struct Scope {
     pub uses_cache: bool,
     /// Whether the query fails unless the records of forwarders have arrived.
     pub awaits_forwarders: bool,
+    /// Whether answers may count the reads from files. Tenants share these, so the reads show the volume of all.
+    pub shows_reads: bool,
     pub(super) reading: Reading,
     pub(super) pacing: Pacing,
     /// On a scanning node: where the scan takes the memory for its result.
@@ -67,6 +69,7 @@ impl Scope {
             selector,
             uses_cache: true,
             awaits_forwarders: false,
+            shows_reads: false,
             reading: Reading::default(),
             pacing: Pacing::default(),
             budget: Budget::default(),

@@ -89,6 +89,7 @@ impl Caller {
         }
         let mut scope = Scope::new(tenants, self.grant.streams().cloned());
         scope.owner.clone_from(&self.grant.selector);
+        scope.shows_reads = self.grant.covers_all();
         // Every token can read the events, which must not be a way around the limits of its own tenants.
         if let Tenants::Only(own) = &self.grant.tenants
             && scope.tenants.iter().any(|tenant| tenant == EVENTS_TENANT)
