@@ -184,8 +184,7 @@ impl Found {
             Searched::All | Searched::TooManyEntries if self.has_failed && sharing.is_possible() => {
                 said.note_unsure(NOT_COMPARED)
             }
-            // The answer has all records, and none is known to count twice.
-            Searched::TooManyEntries => _ = said.notices.insert(TOO_MANY_ENTRIES.to_owned()),
+            Searched::TooManyEntries => said.note_unsure(TOO_MANY_ENTRIES),
             Searched::All => {}
         }
     }
@@ -228,7 +227,7 @@ async fn add_with_older_nodes(
     if shared.streams.is_empty() {
         Ok(Searched::All)
     } else if has_old_nodes(service) {
-        old::search(service, scope, source, repeated).await.map(|()| Searched::All)
+        old::search(service, scope, source, repeated).await
     } else {
         Search::new(service, scope, source, shared).run(repeated).await
     }
@@ -282,3 +281,19 @@ const ATTEMPTS_MAX: u32 = 3;
 const ENTRIES_MAX: u32 = 100_000;
 /// Size of the repeated entries of an aggregation above which no further ones are fetched.
 const REPEATED_BYTES_MAX: usize = 32 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_is_complete_only_if_all_entries_were_compared() {
+        for searched in [Searched::All, Searched::TooManyEntries, Searched::TooManyRepeated] {
+            let (scope, (is_mirrored, rows, has_failed, explanation)) =
+                (Scope::new(Vec::new(), None), Default::default());
+            let mut said = Completeness::default();
+            Found { scope, is_mirrored, rows, searched, has_failed, explanation }.warn(&Sharing::default(), &mut said);
+            assert_eq!(said.complete, searched == Searched::All, "{searched:?}");
+        }
+    }
+}
