@@ -119,14 +119,14 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "encoding",
         "columns sort_rows block spans twins tally sections layout header escaped_rows batch notes row_order searchable old
-         value_counts ledger slices opened extent object",
+         value_counts ledger cuts slices id_stripes opened extent object",
     ),
     ("caches", "footprints label_index catalog tail_run known_extents tail_cache tail_times unsummarized unindexed scattered"),
     ("database", "format readers foreign db files held tail pieces read_extents index partial window_index contents marks drop"),
     (
         "operations",
-        "summaries index_builder indexing frames verify quarantine commit writer seal coalesce adopt idle merge sweep reclaim pack
-         vital salvage rebuild_ledger recover open erase scan",
+        "summaries index_builder window_ids indexing frames verify quarantine commit writer seal coalesce adopt idle merge sweep
+         reclaim pack vital salvage rebuild_ledger recover open erase scan",
     ),
     ("interface", "store tenants gather restore damage"),
 ];

@@ -13,7 +13,7 @@ mod set;
 mod terms;
 
 use std::borrow::Cow;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use logmesh_base::varint::{put_u64, take_u64};
 use twox_hash::XxHash3_64;
@@ -38,6 +38,11 @@ pub trait Indexed {
     /// Returns the bytes of `range`, which is within [`Index::set_range`] of `set`. Returns `None` if they cannot be read.
     fn read(&self, set: usize, range: Range<usize>) -> Option<Cow<'_, [u8]>>;
 
+    /// Returns the page of ids at `range`, which `key` has chosen, if a copy of it is faster to read.
+    fn copied_ids(&self, _key: u32, _range: Range<usize>) -> Option<Vec<u8>> {
+        None
+    }
+
     /// Returns whether a selected stream of a block has a label with this name and, in any case, this value.
     fn has_label(&self, block: usize, name: &str, value: Option<&str>) -> bool;
 }
@@ -60,6 +65,12 @@ impl Index {
     /// Returns the position of a set, counted from the start of the head. `set` must be less than [`SETS`].
     pub fn set_range(&self, set: usize) -> Range<usize> {
         self.sets[set].range()
+    }
+
+    /// Returns the position of the pages of ids that these keys choose.
+    pub fn id_pages(&self, keys: RangeInclusive<u32>) -> Range<usize> {
+        let [first, last] = [keys.start(), keys.end()].map(|key| self.sets[ID_SET].page_of(*key).unwrap_or_default());
+        first.start..last.end
     }
 
     /// Returns the approximate size in memory.

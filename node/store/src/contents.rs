@@ -1,6 +1,6 @@
 //! Finds the extents and the unsealed batches of a segment that a reader of a time range needs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
@@ -17,6 +17,7 @@ use crate::partial::Sliced;
 use crate::window_index::{Cover, Covered};
 
 /// A sealed segment of which a reader needs only some extents.
+#[derive(Default)]
 pub(crate) struct Narrowed {
     pub(crate) held: SeqSet,
     /// Each with its needed slices, if these are enough.
@@ -52,6 +53,12 @@ impl Narrowed {
 impl View<'_> {
     /// Returns the contents of a segment with only the needed headers.
     pub(crate) fn narrowed_contents(&self, narrowed: &Narrowed, range: &TimeRange) -> Result<Contents, ReadError> {
+        if let Some((foreign, (first, _))) = self.foreign().zip(narrowed.needed.first()) {
+            let needed = BTreeSet::from_iter(narrowed.needed.iter().map(|(id, _)| id));
+            return Ok(
+                foreign.contents(self.catalog(), &first.segment, |it| it.overlaps(range) && needed.contains(&it.id))
+            );
+        }
         let mut contents = Contents { held: narrowed.held.clone(), ..Contents::default() };
         for (id, sliced) in &narrowed.needed {
             if let Some(partial) = sliced.as_ref().and_then(|sliced| self.partial_header(*id, sliced)) {
@@ -71,7 +78,7 @@ impl View<'_> {
     /// Returns the contents of a segment.
     pub(crate) fn contents(&self, segment: &SegmentId, range: &TimeRange) -> Result<Contents, ReadError> {
         if let Some(foreign) = self.foreign() {
-            return Ok(foreign.contents(self.catalog(), segment, range));
+            return Ok(foreign.contents(self.catalog(), segment, |entry| entry.overlaps(range)));
         }
         let Some(Extents { headers, sealed, has_tail, tail }) =
             self.db.known_extents.find(self.version, segment, range)

@@ -9,6 +9,7 @@ use logmesh_base::segment::ExtentId;
 use crate::batch::check_streams;
 use crate::columns::{ColumnError, Decoder, Encoder};
 use crate::cores;
+use crate::cuts::{WIDE_BLOCKS, cuts, is_wide};
 use crate::error::{ReadError, SealError};
 use crate::header::{BlockEntry, Header, IndexSize, Outline, Part, TenantStreams};
 use crate::keys::{Home, Place};
@@ -20,7 +21,7 @@ use crate::searchable;
 use crate::sections::{Sections, Tag};
 use crate::settings::Compression;
 use crate::slices;
-use crate::sort_rows::{Row, SortedRows, TenantRows, service_of};
+use crate::sort_rows::{Row, SortedRows, TenantRows};
 use crate::spans::spans_of;
 use crate::twins;
 use crate::value_counts::ValueCounts;
@@ -60,8 +61,9 @@ impl Sealed {
         let row_order = RowOrder::of(&sorted).encode(encoder)?;
         let mut searchable = searchable::encoder(format.disk())?;
         let (mut blocks, mut entries, mut filters, mut counts) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let is_wide = |rows| format.disk() >= DiskFormat::Six && is_wide(rows, format.block_bytes(), id.from == 0);
         for (tenant, rows) in (0u32..).zip(&sorted.tenants) {
-            for cut in cuts(rows, format.block_bytes()) {
+            for cut in cuts(rows, format.block_bytes(), is_wide(rows)) {
                 let sorted: Vec<Row<'_>> = rows.order[cut].iter().map(|at| rows.rows[*at as usize]).collect();
                 let mut entry = entry_of(tenant, &sorted);
                 let (block, filter) = match format {
@@ -86,7 +88,7 @@ impl Sealed {
         let mut sections = Sections::default();
         let tenants = Vec::from_iter(sorted.tenants.iter().map(streams_of));
         if let Some(mut index) = searchable.into_index() {
-            if sorted.tenants.iter().any(|rows| is_wide(rows, format.block_bytes())) {
+            if sorted.tenants.iter().any(is_wide) {
                 sections.insert(Tag::Slices, slices::encode(id, (&tenants, &entries), encoder, &mut index.bytes)?);
             }
             sections.insert(Tag::Index, IndexSize::encode(&index));
@@ -350,36 +352,6 @@ pub(crate) fn hash_of_ids(ledger: &[LedgerEntry]) -> [u8; 32] {
     *blake3::hash(&ids).as_bytes()
 }
 
-/// Cuts the sorted rows of a tenant into blocks. Adds a small rest to the last block, because each block costs a query time.
-fn cuts(rows: &TenantRows<'_>, block_bytes: usize) -> Vec<std::ops::Range<usize>> {
-    let (mut cuts, mut start, mut bytes) = (Vec::new(), 0, 0);
-    let bytes_min = if is_wide(rows, block_bytes) { block_bytes / SERVICE_PARTS } else { block_bytes };
-    let service = |row: &Row<'_>| service_of(rows.streams[row.stream as usize]);
-    let mut sorted = rows.order.iter().map(|place| &rows.rows[*place as usize]).enumerate().peekable();
-    while let Some((at, row)) = sorted.next() {
-        bytes += row_bytes(row);
-        let is_other = |(_, next): &(usize, &Row<'_>)| next.stream != row.stream && service(next) != service(row);
-        if bytes >= block_bytes || bytes >= bytes_min && sorted.peek().is_some_and(is_other) {
-            cuts.push(start..at + 1);
-            (start, bytes) = (at + 1, 0);
-        }
-    }
-    match cuts.last_mut() {
-        Some(last) if bytes <= bytes_min / 2 => last.end = rows.order.len(),
-        Some(_) | None => cuts.extend((start < rows.order.len()).then_some(start..rows.order.len())),
-    }
-    cuts
-}
-
-/// Whether a tenant has many streams, and more rows than a tail is sealed with. Most scans then need few of its blocks.
-fn is_wide(rows: &TenantRows<'_>, block_bytes: usize) -> bool {
-    rows.streams.len() >= WIDE_STREAMS_MIN && rows.rows.iter().map(row_bytes).sum::<usize>() > WIDE_BLOCKS * block_bytes
-}
-
-fn row_bytes(row: &Row<'_>) -> usize {
-    row.line.len() + row.metadata.len() + ROW_BYTES
-}
-
 /// Describes the rows of a block, before it is encoded.
 fn entry_of(tenant: u32, rows: &[Row<'_>]) -> BlockEntry {
     let first_stream = rows.first().map_or(0, |row| row.stream);
@@ -418,16 +390,6 @@ const VERSION: u8 = 1;
 
 /// Offset of the header in its database value, after version, home and generation.
 pub(crate) const HEADER_AT: usize = 1 + 1 + 8;
-
-/// Bytes counted for each row in addition to its line and metadata, so that the number of empty lines in a block is
-/// limited, too.
-const ROW_BYTES: usize = 16;
-
-/// The limits of [`is_wide`]: streams, and the size in full blocks.
-const WIDE_STREAMS_MIN: usize = 128;
-const WIDE_BLOCKS: usize = 4;
-/// A block of a wide tenant ends with a service once it has one of this many parts of its full size.
-const SERVICE_PARTS: usize = 4;
 
 /// An extent gets value counts if it has a row for this many bytes of a full block, so by default 1,024 rows. With fewer, they
 /// would take a twentieth of its space, and its columns are read almost as fast.

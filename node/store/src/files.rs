@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use logmesh_base::segment::Class;
-use rocksdb::{IngestExternalFileOptions, Range, SstFileWriter, WriteBatch};
+use rocksdb::{IngestExternalFileOptions, Options, Range, SstFileWriter, WriteBatch};
 use rustix::fs::{Advice, fadvise};
 
 use crate::db::{Db, SETTING_VERSION};
@@ -28,33 +28,51 @@ impl Db {
     /// Adds a file with parts of extents to [`Family::Blocks`] durably, without the write-ahead log. `fill` writes the
     /// entries in the order of their keys. Readers do not see them until an extent's header refers to them.
     pub(crate) fn write_file(&self, fill: &mut Fill<'_>) -> Result<(), WriteError> {
+        self.with_staged_file(|path| {
+            self.fill_file(path, &self.block_options, fill)?;
+            let mut options = IngestExternalFileOptions::default();
+            // Older snapshots may see the file, because none of their headers refers to it. Hiding it would make RocksDB rewrite
+            // the file, and a file cannot be deleted while it is being rewritten.
+            options.set_snapshot_consistency(false);
+            options.set_move_files(true);
+            let ingested = self.rocks.ingest_external_file_cf_opts(self.family(Family::Blocks), &options, vec![path]);
+            ingested.map_err(|error| self.write_failed(error))
+        })
+    }
+
+    /// Calls `ingest` with the path for a new file, and removes the file unless RocksDB has taken it.
+    pub(crate) fn with_staged_file<T>(
+        &self,
+        ingest: impl FnOnce(&Path) -> Result<T, WriteError>,
+    ) -> Result<T, WriteError> {
         let path = staging(&self.path).join(format!("{}.sst", self.next_generation()));
-        let result = self.ingest_from(&path, fill);
+        let result = ingest(&path);
         if result.is_err() {
             // The failure may have left the database read-only. Make the next `check_background` test this with a
             // write.
             self.background_errors.store(u64::MAX, Ordering::Relaxed);
-            // Ignore errors: RocksDB may have moved the file already, and the next start removes leftover files.
-            let _ = std::fs::remove_file(&path);
         }
+        // Ignore errors: RocksDB may have moved the file already, and the next start removes leftover files.
+        let _ = std::fs::remove_file(&path);
         result
     }
 
-    fn ingest_from(&self, path: &Path, fill: &mut Fill<'_>) -> Result<(), WriteError> {
+    /// Writes a file for a family with these options.
+    pub(crate) fn fill_file<T>(
+        &self,
+        path: &Path,
+        options: &Options,
+        fill: impl FnOnce(&mut SstFileWriter<'_>) -> Result<T, WriteError>,
+    ) -> Result<T, WriteError> {
         let failed = |error| self.write_failed(error);
-        let mut writer = SstFileWriter::create(&self.block_options);
+        let mut writer = SstFileWriter::create(options);
         writer.open(path).map_err(failed)?;
-        fill(&mut writer)?;
+        let result = fill(&mut writer)?;
         writer.finish().map_err(failed)?;
         Counters::add(&self.counters.file_bytes, writer.file_size());
         // Only the speed of later reads depends on this.
         let _ = prefetch(path, writer.file_size());
-        let mut options = IngestExternalFileOptions::default();
-        // Older snapshots may see the file, because none of their headers refers to it. Hiding it would make RocksDB rewrite
-        // the file, and a file cannot be deleted while it is being rewritten.
-        options.set_snapshot_consistency(false);
-        options.set_move_files(true);
-        self.rocks.ingest_external_file_cf_opts(self.family(Family::Blocks), &options, vec![path]).map_err(failed)
+        Ok(result)
     }
 
     /// Removes the row order and blocks of extents. For extents in files of RocksDB, adds the removal to `batch`. Returns

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
-use logmesh_base::time::TimeRange;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Catalog, Contents};
@@ -74,12 +73,21 @@ impl Foreign {
         self.segments.keys().copied()
     }
 
-    /// Returns the contents of a segment. Reads the headers that `catalog` lacks, neighbours with one request.
-    pub(crate) fn contents(&self, catalog: &Catalog, segment: &SegmentId, range: &TimeRange) -> Contents {
+    pub(crate) fn extents(&self, segment: &SegmentId) -> &[Located] {
+        self.segments.get(segment).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the contents of a segment. Reads the needed headers that `catalog` lacks, neighbours with one request.
+    pub(crate) fn contents(
+        &self,
+        catalog: &Catalog,
+        segment: &SegmentId,
+        is_needed: impl Fn(&Entry) -> bool,
+    ) -> Contents {
         let (mut contents, mut unknown) = (Contents::default(), Vec::new());
-        for located in self.segments.get(segment).into_iter().flatten() {
+        for located in self.extents(segment) {
             contents.held = contents.held.union(&located.seqs);
-            if located.entry.overlaps(range) {
+            if is_needed(&located.entry) {
                 match catalog.cached(&located.key()) {
                     Some(listed) => contents.headers.push(listed),
                     None => unknown.push(located),
@@ -105,8 +113,7 @@ impl Foreign {
 
     /// Returns the extent `id`.
     pub(crate) fn find(&self, id: &ExtentId) -> Result<&Located, ReadError> {
-        let mut extents = self.segments.get(&id.segment).into_iter().flatten();
-        extents.find(|located| located.entry.id == *id).ok_or(ReadError::Unknown)
+        self.extents(&id.segment).iter().find(|located| located.entry.id == *id).ok_or(ReadError::Unknown)
     }
 
     /// Reads the header of the extent `id`.
@@ -122,7 +129,7 @@ impl Foreign {
         Ok(entries.filter(|entries| entries.len() == (id.from..id.to).len()))
     }
 
-    fn read(&self, object: u32, range: Range<u64>) -> Result<Bytes, ReadError> {
+    pub(crate) fn read(&self, object: u32, range: Range<u64>) -> Result<Bytes, ReadError> {
         let length = range.end.checked_sub(range.start).ok_or(ReadError::Damaged)?;
         let bytes = cores::without_core(|| self.reader.read(object, range)).ok_or(ReadError::Unreachable)?;
         if bytes.len() as u64 == length { Ok(bytes) } else { Err(ReadError::Damaged) }

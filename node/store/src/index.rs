@@ -17,6 +17,7 @@ use crate::columns::{take_count, take_u32};
 use crate::db::View;
 use crate::extent::{Filed, place_bytes, place_of};
 use crate::header::IndexSize;
+use crate::id_stripes::StripeReader;
 use crate::layout::Layout;
 use crate::pieces::StoredPart;
 
@@ -88,7 +89,9 @@ pub(crate) struct DetachedIndex<'a> {
     pub(crate) head: Index,
     /// The blocks of the scan's tenant.
     pub(crate) blocks: Vec<usize>,
-    part: StoredPart<'a>,
+    pub(crate) part: StoredPart<'a>,
+    /// The copies of its ids, and its place among their extents.
+    pub(crate) stripes: Option<(&'a StripeReader<'a>, usize)>,
     has_label: &'a HasLabel<'a>,
 }
 
@@ -116,13 +119,17 @@ impl<'a> DetachedIndex<'a> {
         let (len, count) = (take_u32(input).ok()? as usize, take_count(input).ok()?);
         let blocks = (0..count).filter(|_| take_bytes(input).is_ok_and(|name| name == tenant.as_bytes())).collect();
         let part = StoredPart::at(view, place, Layout::CURRENT, (count + 1, len));
-        Some(Self { head: Index::open(input, count).ok()?, blocks, part, has_label })
+        Some(Self { head: Index::open(input, count).ok()?, blocks, part, stripes: None, has_label })
     }
 }
 
 impl Indexed for DetachedIndex<'_> {
     fn read(&self, _set: usize, range: Range<usize>) -> Option<Cow<'_, [u8]>> {
         self.part.read(range).ok()
+    }
+
+    fn copied_ids(&self, key: u32, range: Range<usize>) -> Option<Vec<u8>> {
+        self.stripes.and_then(|(stripes, at)| stripes.page((at, &self.head), key, range))
     }
 
     fn has_label(&self, block: usize, name: &str, value: Option<&str>) -> bool {

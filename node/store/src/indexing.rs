@@ -7,11 +7,12 @@ use logmesh_base::segment::{SegmentId, Window};
 use rocksdb::WriteBatch;
 
 use crate::cores;
-use crate::db::{Db, View};
+use crate::db::Db;
 use crate::error::{ReadError, WriteError};
 use crate::index_builder::{Built, build};
 use crate::keys::{COVERS, Family, IndexPage, cover_key, index_bounds, index_key};
 use crate::summaries::RecoveredSegment;
+use crate::window_ids::has_ended;
 use crate::window_index::VERSION;
 
 impl Db {
@@ -19,7 +20,7 @@ impl Db {
     /// Returns whether more may be due.
     pub(crate) fn index(&self, quiet: Duration) -> Result<bool, WriteError> {
         let (_indexing, began) = (self.indexing.lock(), Instant::now());
-        let waiting = self.unindexed.lock().waiting.clone();
+        let waiting = self.unindexed.lock().due(has_ended);
         for (window, noted) in waiting.into_iter().rev() {
             if self.disk.failure().is_some() || !self.disk.has_reserve() {
                 break;
@@ -32,6 +33,9 @@ impl Db {
                 continue;
             }
             let is_done = self.index_window(window, is_quiet_for(quiet));
+            let is_done = is_done.and_then(|is_done| {
+                Ok(is_done && self.stripe_ids(window, is_quiet_for(quiet), quiet * STRIPE_PAUSES)?)
+            });
             let mut unindexed = self.unindexed.lock();
             if is_done.inspect_err(|_| unindexed.note(window))? && unindexed.waiting.get(&window) == Some(&noted) {
                 unindexed.waiting.remove(&window);
@@ -110,15 +114,6 @@ impl Db {
     }
 }
 
-impl View<'_> {
-    /// Returns the segments for which the index of a window was built, in order.
-    fn index_sources(&self, window: Window) -> Result<Vec<SegmentId>, ReadError> {
-        let value = self.value(Family::Extents, &index_key(window, IndexPage::Sources))?;
-        let ids = value.as_deref().and_then(|value| value.strip_suffix(&[VERSION])).unwrap_or_default();
-        Ok(ids.as_chunks().0.iter().map(SegmentId::from_bytes).collect())
-    }
-}
-
 /// Time after which one call begins no further window.
 const STEP_MAX: Duration = Duration::from_millis(500);
 /// The pause after a build has failed to read a header.
@@ -129,3 +124,5 @@ const GROWTH_PARTS: u64 = 4;
 const PAUSE_PARTS: u32 = 12;
 /// A window with fewer stored bytes for each of the streams that an index needs is not examined.
 const STREAM_BYTES_MIN: u64 = 32;
+/// The ids of a window are written at most once in this many quiet times.
+const STRIPE_PAUSES: u32 = 4;

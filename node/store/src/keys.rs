@@ -85,6 +85,8 @@ pub(crate) fn cover_key(window: Window) -> Vec<u8> {
 pub(crate) enum IndexPage {
     /// The ids of the segments for which the index was built, and then its version. They can be more than it covers.
     Sources,
+    /// How the ids are divided. It exists once all [`IndexPage::Ids`] do.
+    Stripes,
     Slices(u32),
     Names(u32),
     Postings(u32, u32),
@@ -93,12 +95,14 @@ pub(crate) enum IndexPage {
     Counts(u32, u32),
     Heads(u32),
     Sizes(u32, u32),
+    Ids(u32),
 }
 
 /// Returns the key of a page. It has no text of users, because RocksDB copies keys into files that no purge rewrites.
 pub(crate) fn index_key(window: Window, page: IndexPage) -> Vec<u8> {
     let (kind, tenant, number) = match page {
         IndexPage::Sources => (0, 0, 0),
+        IndexPage::Stripes => (0, 0, 1),
         IndexPage::Slices(tenant) => (1, tenant, 0),
         IndexPage::Names(tenant) => (2, tenant, 0),
         IndexPage::Postings(tenant, number) => (3, tenant, number),
@@ -107,6 +111,7 @@ pub(crate) fn index_key(window: Window, page: IndexPage) -> Vec<u8> {
         IndexPage::Counts(tenant, number) => (6, tenant, number),
         IndexPage::Heads(number) => (7, 0, number),
         IndexPage::Sizes(tenant, number) => (8, tenant, number),
+        IndexPage::Ids(number) => (9, 0, number),
     };
     [&index_bounds(window).0[..], &[kind], &tenant.to_be_bytes(), &number.to_be_bytes()].concat()
 }

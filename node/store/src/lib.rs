@@ -13,6 +13,7 @@ mod columns;
 mod commit;
 mod contents;
 pub mod cores;
+mod cuts;
 #[cfg(any(test, feature = "damage"))]
 pub mod damage;
 mod db;
@@ -31,6 +32,7 @@ mod frames;
 mod gather;
 mod header;
 mod held;
+mod id_stripes;
 mod idle;
 mod index;
 mod index_builder;
@@ -88,6 +90,7 @@ mod unsummarized;
 mod value_counts;
 mod verify;
 mod vital;
+mod window_ids;
 mod window_index;
 mod writer;
 

@@ -5,6 +5,7 @@
 mod builder;
 mod copy;
 mod footer;
+mod index;
 mod name;
 
 use bytes::Bytes;
@@ -18,6 +19,7 @@ use crate::ledger::decode_entries;
 pub use crate::object::builder::{Builder, Encoder, Ending};
 pub use crate::object::copy::{ExtentCopy, Gathered, Summary};
 pub use crate::object::footer::{Entry, Footer};
+pub(crate) use crate::object::index::ObjectIndex;
 pub use crate::object::name::{Name, PREFIX, class_prefix, day_prefix, parse_day, window_prefix};
 
 /// A whole object in memory, which matches its name.
@@ -100,7 +102,7 @@ impl Object {
         if erased.iter().all(Option::is_none) {
             return Ok(None);
         }
-        let mut builder = Builder::new();
+        let mut builder = Builder::new().indexing(self.footer.has_index);
         for (entry, erased) in self.footer.entries().iter().zip(erased) {
             builder.add(&erased.map_or_else(|| self.extent(entry), Ok)?)?;
         }
@@ -149,3 +151,5 @@ pub const EXTENTS_MAX: usize = 1 << 14;
 
 /// The first and the last bytes of an object. The last byte is the version.
 const MAGIC: [u8; 8] = *b"logmesh\x01";
+/// The last byte of an object with an index.
+const INDEXED_VERSION: u8 = 2;

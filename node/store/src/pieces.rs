@@ -90,6 +90,13 @@ impl<'a> StoredPart<'a> {
         Ok(self.read_pieces(0..self.len)?.into_owned())
     }
 
+    /// Returns a range of a part in the database, without keeping its pieces.
+    pub(crate) fn read_once(&self, range: Range<usize>) -> Option<Vec<u8>> {
+        let pieces = self.pieces.iter().map(|_| OnceCell::new()).collect();
+        let (ahead, waited, foreign, error, columns) = Default::default();
+        Some(Self { pieces, ahead, waited, foreign, error, columns, ..*self }.read_pieces(range).ok()?.into_owned())
+    }
+
     /// Returns the size of the part, how many of its bytes were read, and the fields whose columns were read.
     pub(crate) fn into_usage(self) -> (usize, usize, BTreeSet<String>) {
         let of_pieces = || self.pieces.iter().filter_map(OnceCell::get).map(|piece| piece.bytes().len()).sum();

@@ -15,6 +15,7 @@ mod in_order;
 mod list;
 mod narrow;
 mod news;
+mod objects;
 mod old;
 mod outcome;
 mod overlaps;
@@ -240,8 +241,10 @@ impl Scan<'_> {
         let Self { request, planner, unordered, findings, .. } = self;
         let (began, mut len, mut narrowed, mut times) = (Instant::now(), 0, BTreeMap::new(), BTreeMap::new());
         let windows = later.chunk_by(|one, other| one.window == other.window).inspect(|same| len += same.len());
-        let is_indexed =
-            |same: &&[SegmentId]| request.uses_window_indexes && planner.view.may_have_index(same[0].window);
+        let asks_objects = planner.view.foreign().is_some() && planner.skipper.has_id();
+        let is_indexed = |same: &&[SegmentId]| {
+            asks_objects || request.uses_window_indexes && planner.view.may_have_index(same[0].window)
+        };
         let windows = Vec::from_iter(windows.filter(is_indexed).take(count));
         let work = |same: &&[SegmentId]| {
             let mut found = narrower.narrow(same).unwrap_or_default();
@@ -260,6 +263,7 @@ impl Scan<'_> {
             flow
         })?;
         let mut segments = later.split_off(..len).expect("the windows are a part of the segments").to_vec();
+        narrowed.extend(objects::narrow(planner, &segments, findings));
         let has_times = !times.is_empty();
         (*planner.narrowed.write(), *planner.times.write()) = (narrowed, times);
         if has_times && request.newest_first {

@@ -366,6 +366,11 @@ impl Store {
         self.db().format.written()
     }
 
+    /// Returns whether the store can never take an older format than this.
+    pub fn has_taken(&self, format: DiskFormat) -> bool {
+        self.db().format.has_taken(format)
+    }
+
     /// Writes at least this format from now on, also after a restart. Older releases then refuse to open the store.
     pub fn raise_format(&self, format: DiskFormat) -> std::io::Result<()> {
         self.db().format.raise(format)

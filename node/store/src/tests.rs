@@ -11,6 +11,7 @@ mod extents;
 mod foreign;
 mod formats;
 mod headers;
+mod ids;
 mod notes;
 mod objects;
 mod one_field;

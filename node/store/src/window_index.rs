@@ -7,6 +7,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use logmesh_base::codec;
 use logmesh_base::segment::{ExtentId, SegmentId, Window};
 use logmesh_base::time::TimeRange;
@@ -19,7 +20,9 @@ use twox_hash::XxHash3_64;
 use crate::catalog::Times;
 use crate::columns::{Column, Decoder, take_u32};
 use crate::db::{SETTING_VERSION, View};
+use crate::error::ReadError;
 use crate::header::take_array;
+use crate::id_stripes::Stripes;
 use crate::keys::{Family, IndexPage, cover_key, index_key};
 use crate::partial::Sliced;
 use crate::tally::{HALF_MINUTE, slot_of, times_of};
@@ -117,6 +120,13 @@ impl View<'_> {
     /// Returns whether a window may have an index. Takes no read.
     pub(crate) fn may_have_index(&self, window: Window) -> bool {
         self.foreign().is_none() && self.db.unindexed.lock().present.contains(&window)
+    }
+
+    /// Returns the segments for which the index of a window was built, in order.
+    pub(crate) fn index_sources(&self, window: Window) -> Result<Vec<SegmentId>, ReadError> {
+        let value = self.value(Family::Extents, &index_key(window, IndexPage::Sources))?;
+        let ids = value.as_deref().and_then(|value| value.strip_suffix(&[VERSION])).unwrap_or_default();
+        Ok(ids.as_chunks().0.iter().map(SegmentId::from_bytes).collect())
     }
 
     /// Returns the index of a window, if it has a readable one.
@@ -244,6 +254,15 @@ impl WindowIndex<'_> {
         self.decoded(IndexPage::Slices(self.tenant)).unwrap_or_default()
     }
 
+    /// Returns how the ids of all extents are divided, if the index has them.
+    pub(crate) fn stripes(&self) -> Option<Stripes> {
+        codec::decode(VERSION, &self.stored(IndexPage::Stripes)?).ok()
+    }
+
+    pub(crate) fn stripe(&self, number: u32) -> Option<Bytes> {
+        Some(Bytes::copy_from_slice(&self.stored(IndexPage::Ids(number))?))
+    }
+
     pub(crate) fn names(&self) -> Option<Names> {
         if self.stream_count == 0 { Some(Names::new()) } else { self.decoded(IndexPage::Names(self.tenant)) }
     }
@@ -264,8 +283,12 @@ impl WindowIndex<'_> {
         codec::decode_large(VERSION, &self.page(page)?).ok()
     }
 
+    fn stored(&self, page: IndexPage) -> Option<DBPinnableSlice<'_>> {
+        self.view.value(Family::Extents, &index_key(self.window, page)).ok()?
+    }
+
     fn page(&self, page: IndexPage) -> Option<Vec<u8>> {
-        let value = self.view.value(Family::Extents, &index_key(self.window, page)).ok()??;
+        let value = self.stored(page)?;
         DECODER.with_borrow_mut(|decoder| {
             *decoder = decoder.take().or_else(|| Decoder::new().ok());
             decoder.as_mut()?.expand(&Column::take(&mut &value[..]).ok()?, PAGE_BYTES_MAX).ok()
@@ -367,6 +390,8 @@ pub(crate) const ROLLUPS: u32 = 1 << 31;
 pub(crate) const VERSION: u8 = 3;
 /// Maximum size of the filter of labels. Those of a month should fit into the cache of RocksDB.
 const FILTER_BYTES_MAX: usize = 12 << 10;
+/// Number of extents from which a stripe of ids is read faster than a page of each.
+pub(crate) const STRIPED_EXTENTS_MIN: usize = 8;
 /// Number of streams or extents in a page.
 pub(crate) const PAGE_ITEMS: u32 = 64;
 /// Maximum size of a decompressed page.

@@ -153,7 +153,10 @@ impl IndexBuilder {
         }
         let (mut head, mut pages) = (vec![VERSION], Vec::new());
         self.summaries.iter().for_each(|summary| summary.put(&mut head));
-        for (keys, budget) in self.sets.iter().zip(BUDGETS) {
+        // Each block can be a false positive, so many small ones need more precise ids.
+        let mut budgets = BUDGETS;
+        budgets[Kind::Id.set()].precision_min += (self.summaries.len() / BLOCKS_PER_BIT).min(FURTHER_BITS_MAX);
+        for (keys, budget) in self.sets.iter().zip(budgets) {
             let bits = (self.stored_bytes * budget.per_mille / 125) / keys.iter().map(Vec::len).sum::<usize>().max(1);
             let precision = bits.saturating_sub(OVERHEAD_BITS).clamp(budget.precision_min, budget.precision_max);
             Set::put(keys, precision as u32, &mut head, &mut pages);
@@ -440,9 +443,12 @@ struct Budget {
 /// thousands of blocks and found in one, so its false positives decide how long the search takes.
 const BUDGETS: [Budget; SETS] = [
     Budget { per_mille: 10, precision_min: 3, precision_max: 7 },
-    Budget { per_mille: 0, precision_min: 13, precision_max: 13 },
+    Budget { per_mille: 0, precision_min: 13, precision_max: 13 + FURTHER_BITS_MAX },
     Budget { per_mille: 25, precision_min: 4, precision_max: 10 },
 ];
+/// The ids get a further bit for this many blocks.
+const BLOCKS_PER_BIT: usize = 8;
+const FURTHER_BITS_MAX: usize = 2;
 const WANTED: [Wanted; 3] = [Wanted::All, Wanted::Grams, Wanted::AllButGrams];
 /// The bits that a key takes in addition to its precision, rounded.
 const OVERHEAD_BITS: usize = 2;

@@ -11,7 +11,7 @@ use super::terms::{
     FOLDED, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, address_hash, gram_key, hash, id_key, junction_gram, key,
     kind_of_value,
 };
-use super::{Index, Indexed, Kind};
+use super::{ID_SET, Index, Indexed, Kind};
 
 /// A condition, compiled for indexes.
 #[derive(Debug)]
@@ -98,7 +98,9 @@ impl Candidates<'_> {
 /// Returns for each block whether it may have a key. If the page cannot be read or is damaged, all may.
 fn look_up(index: &Index, indexed: &dyn Indexed, set: usize, key: u32) -> Vec<bool> {
     let Some(page) = index.sets[set].page_of(key) else { return vec![false; index.blocks.len()] };
-    let found = indexed.read(set, page).and_then(|bytes| index.sets[set].find(key, &bytes).ok());
+    let find = |bytes: &[u8]| index.sets[set].find(key, bytes).ok();
+    let copied = (set == ID_SET).then(|| find(&indexed.copied_ids(key, page.clone())?)).flatten();
+    let found = copied.or_else(|| find(&indexed.read(set, page)?));
     found.unwrap_or_else(|| vec![true; index.blocks.len()])
 }
 

@@ -29,6 +29,7 @@ impl Set {
     /// is found in it with a probability of 2 to the power of `-precision`.
     pub(super) fn put(keys: &[Vec<u32>], precision: u32, head: &mut Vec<u8>, out: &mut Vec<u8>) {
         let pages = keys.iter().map(Vec::len).sum::<usize>().div_ceil(PAGE_KEYS);
+        let pages = if pages >= ALIGNED_PAGES_MIN { pages.next_power_of_two() } else { pages };
         let widths: Vec<u32> =
             keys.iter().map(|keys| (keys.len() << precision).div_ceil(pages.max(1)) as u32).collect();
         put_u64(head, u64::from(precision));
@@ -171,6 +172,8 @@ fn word_at(bits: &[u8], at: u64) -> u64 {
 const WORD_BITS: u64 = 56;
 /// Average number of keys in a page. A search verifies one page, and each page costs eight bytes.
 const PAGE_KEYS: usize = 512;
+/// From this many pages on, their number is a power of two. Pages of different sets then begin at the same keys.
+const ALIGNED_PAGES_MIN: usize = 48;
 const CHECKSUM_BYTES: usize = 4;
 /// Maximum of [`Set::precision`].
 const PRECISION_MAX: u32 = 16;

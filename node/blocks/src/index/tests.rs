@@ -129,10 +129,12 @@ fn metadata_excludes_blocks_by_value_name_and_range() {
 }
 
 #[test]
-fn an_id_takes_about_fifteen_bits() {
+fn an_id_takes_about_fifteen_bits_and_two_more_among_many_blocks() {
     let blocks = blocks(|_, id| format!(r#"{{"time":"2026-01-01T00:00:00.{:06}Z","id":"{id:020}"}}"#, id % 1_000_000));
-    let bytes = Stored::new(&blocks, false).0.bytes.len();
-    assert!(bytes < 12_000 * 31 / 16 + 40 * 64, "{bytes}");
+    for (count, half_bits) in [(7, 31), (40, 35)] {
+        let bytes = Stored::new(&blocks[..count], false).0.bytes.len();
+        assert!(bytes < count * (300 * half_bits / 16 + 64), "{count} blocks: {bytes}");
+    }
 }
 
 #[test]

@@ -5,7 +5,8 @@ use logmesh_base::time::Timestamp;
 
 use crate::extent::split;
 use crate::ledger::{encode_entries, encoded_bytes};
-use crate::object::footer::{self, ENTRY_BYTES_MAX, check_next};
+use crate::object::footer::{self, ENTRY_BYTES_MAX, POINTER_BYTES, check_next};
+use crate::object::index::{ObjectIndex, StoredIndex};
 use crate::object::{BYTES_MAX, Entry, ExtentCopy, Footer, MAGIC, Name, Object, ObjectError, TARGET_BYTES};
 
 /// Collects extents for one object. The same extents in the same order give the same object.
@@ -14,6 +15,7 @@ pub struct Builder {
     encoder: Encoder,
     /// The object up to the end of the parts.
     front: Vec<u8>,
+    is_indexing: bool,
 }
 
 /// Turns extents into the bytes of one object. It keeps only their ledgers and headers.
@@ -45,6 +47,11 @@ impl Builder {
         Self::default()
     }
 
+    /// With `is_indexing`, a large object gets an index of its ids. Releases before format 7 cannot read such an object.
+    pub fn indexing(self, is_indexing: bool) -> Self {
+        Self { is_indexing, ..self }
+    }
+
     /// See [`Encoder::fits`].
     pub fn fits(&self, extent: &ExtentCopy) -> bool {
         self.encoder.fits(extent)
@@ -55,7 +62,7 @@ impl Builder {
         for piece in self.encoder.add(extent)? {
             // Growing would copy the object, and need its memory twice. Pages that are never written cost none.
             if self.front.len() + piece.len() > SMALL_BYTES_MAX {
-                self.front.reserve_exact((TARGET_BYTES as usize).saturating_sub(self.front.len()));
+                self.front.reserve_exact((INDEXED_BYTES_MAX as usize).saturating_sub(self.front.len()));
             }
             self.front.extend_from_slice(&piece);
         }
@@ -64,7 +71,12 @@ impl Builder {
 
     /// Returns the object, or `None` if it has no extent.
     pub fn finish(mut self) -> Option<Object> {
-        let Ending { bytes, name, footer, .. } = self.encoder.finish()?;
+        let Encoder { entries, headers, .. } = &self.encoder;
+        let is_due = self.is_indexing && ObjectIndex::is_worthwhile(entries.iter());
+        let index = is_due.then(|| StoredIndex::of(entries, headers, &self.front[MAGIC.len()..])).flatten();
+        let stored: u64 = entries.iter().map(|it| it.stored_bytes() + (ENTRY_BYTES_MAX + POINTER_BYTES) as u64).sum();
+        let index = index.filter(|index| stored + index.bytes.len() as u64 <= INDEXED_BYTES_MAX);
+        let Ending { bytes, name, footer, .. } = self.encoder.finish_with(index)?;
         self.front.extend_from_slice(&bytes);
         Some(Object { name, footer, bytes: self.front.into() })
     }
@@ -106,10 +118,20 @@ impl Encoder {
 
     /// Returns the end of the object, or `None` if it has no extent.
     pub fn finish(self) -> Option<Ending> {
+        self.finish_with(None)
+    }
+
+    fn finish_with(self, index: Option<StoredIndex>) -> Option<Ending> {
         let Self { mut hasher, ledgers: mut bytes, headers, entries } = self;
         entries.first()?;
-        bytes.extend_from_slice(&headers);
-        footer::append(&mut bytes, &entries);
+        let index_at = hasher.count() as usize + bytes.len() + headers.len() + entries.len() * POINTER_BYTES;
+        let mut headers = &headers[..];
+        for entry in &entries {
+            bytes.extend_from_slice(headers.split_off(..entry.header.end as usize)?);
+            bytes.extend(index.iter().flat_map(|index| index.pointer(entry, index_at)));
+        }
+        index.iter().for_each(|index| bytes.extend_from_slice(&index.bytes));
+        footer::append(&mut bytes, &entries, index.is_some());
         let object_bytes = hasher.update(&bytes).count();
         let footer = Footer::read(&bytes, object_bytes).expect("`add` has checked each extent");
         Some(Ending { name: footer.name(*hasher.finalize().as_bytes()), footer, object_bytes, bytes })
@@ -126,3 +148,5 @@ impl Encoder {
 
 /// The size up to which the memory of an object grows step by step.
 const SMALL_BYTES_MAX: usize = 4 << 20;
+/// An object goes without an index that would make it larger than this.
+const INDEXED_BYTES_MAX: u64 = TARGET_BYTES + TARGET_BYTES / 4;

@@ -11,12 +11,13 @@ use crate::columns::{ColumnError, take_u32};
 use crate::header::take_array;
 use crate::ledger::encoded_bytes;
 use crate::object::name::last_window;
-use crate::object::{BYTES_MAX, EXTENTS_MAX, MAGIC, Name, ObjectError};
+use crate::object::{BYTES_MAX, EXTENTS_MAX, INDEXED_VERSION, MAGIC, Name, ObjectError};
 
 /// The list of the extents of an object. It is never empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Footer {
     entries: Vec<Entry>,
+    pub(super) has_index: bool,
 }
 
 /// An extent in an object. The ranges are positions in the object.
@@ -52,7 +53,7 @@ impl Footer {
         if !trailer[..Self::TRAILER_BYTES - 1].ends_with(&MAGIC[..MAGIC.len() - 1]) {
             return Err(ObjectError::Cut);
         }
-        if !trailer.ends_with(&MAGIC) {
+        if !trailer.ends_with(&MAGIC) && version != INDEXED_VERSION {
             return Err(ObjectError::Version(version));
         }
         let length = u32::from_le_bytes([a, b, c, d]) as usize;
@@ -92,12 +93,13 @@ impl Footer {
             check_next(&entries, &entry.id)?;
             entries.push(entry);
         }
-        let end = place(&mut entries);
-        if entries.is_empty() || end + length as u64 != object_bytes {
+        let has_index = trailer.ends_with(&[INDEXED_VERSION]);
+        let end = place(&mut entries, has_index) + length as u64;
+        if entries.is_empty() || end > object_bytes || has_index != (end < object_bytes) {
             return Err(ObjectError::Damaged);
         }
         entries.shrink_to_fit();
-        Ok(Self { entries })
+        Ok(Self { entries, has_index })
     }
 
     /// Returns the name of the object with this footer and hash.
@@ -152,24 +154,26 @@ pub(super) fn check_next(entries: &[Entry], id: &ExtentId) -> Result<(), ObjectE
 }
 
 /// Appends the footer for `entries` to all other bytes of an object.
-pub(super) fn append(out: &mut Vec<u8>, entries: &[Entry]) {
+pub(super) fn append(out: &mut Vec<u8>, entries: &[Entry], has_index: bool) {
     let start = out.len();
     entries.iter().for_each(|entry| entry.put(out));
     let (length, hash) = (out.len() - start, blake3::hash(&out[start..]));
     out.extend_from_slice(&u32::try_from(length).expect("the entries are limited").to_le_bytes());
     out.extend_from_slice(hash.as_bytes());
-    out.extend_from_slice(&MAGIC);
+    let [magic @ .., version] = MAGIC;
+    out.extend(magic);
+    out.push(if has_index { INDEXED_VERSION } else { version });
 }
 
-/// Moves the ranges of `entries` to their positions in the object. Returns the position of the footer.
-fn place(entries: &mut [Entry]) -> u64 {
+/// Moves the ranges of `entries` to their positions in the object. Returns the position of the index, or else of the footer.
+fn place(entries: &mut [Entry], has_index: bool) -> u64 {
     let mut end = MAGIC.len() as u64;
     let regions: [fn(&mut Entry) -> &mut Range<u64>; 3] =
         [|it| &mut it.parts, |it| &mut it.ledger, |it| &mut it.header];
-    for region in regions {
+    for (region, gap) in regions.into_iter().zip([0, 0, if has_index { POINTER_BYTES as u64 } else { 0 }]) {
         for range in entries.iter_mut().map(region) {
             *range = end..end + range.end;
-            end = range.end;
+            end = range.end + gap;
         }
     }
     end
@@ -177,3 +181,5 @@ fn place(entries: &mut [Entry]) -> u64 {
 
 /// Maximum size of an encoded entry.
 pub(super) const ENTRY_BYTES_MAX: usize = SegmentId::BYTES + 32 + 4 * 5 + 3 * 10;
+/// Size of the position of the index after each header. Scans know only entries, and not the end of their object.
+pub(super) const POINTER_BYTES: usize = 16;

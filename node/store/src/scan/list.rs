@@ -1,7 +1,7 @@
 //! Lists streams, and tells when they have records, without reading sealed lines.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -62,14 +62,16 @@ pub(crate) fn streams(
 }
 
 /// Passes the values of the label `name`, or else the names of all labels, to `sink`, as far as window indexes list them.
-/// Returns the other segments.
+/// Returns the other segments. An index also lists the segments that other nodes read, unless their class may have expired.
 pub(crate) fn label_texts(
     view: &View<'_>,
     (request, name): (StreamRequest<'_>, Option<&str>),
     segments: &[SegmentId],
     sink: &mut dyn FnMut(&str),
 ) -> Vec<SegmentId> {
-    beyond_indexes(view, request, segments, |index, _| {
+    beyond_indexes(view, request, segments, |index, same| {
+        let classes = |segments: &[SegmentId]| BTreeSet::from_iter(segments.iter().map(|segment| segment.class()));
+        classes(&index.cover.segments).is_subset(&classes(same)).then_some(())?;
         let (mut names, within) = (index.names()?, index.within(&request.range));
         let texts = match name.map(|name| names.remove(name)) {
             None => names.into_iter().map(|(name, (active, _))| (name, active)).collect(),

@@ -102,7 +102,7 @@ fn foreign(objects: &[(Object, Range<u32>)], change: impl Fn(&mut Vec<u8>)) -> (
     (Foreign::new(Box::new(InMemory(files, bytes_read.clone())), extents), bytes_read)
 }
 
-fn rows(store: &Store, request: ScanRequest<'_>) -> (Vec<String>, ScanOutcome) {
+pub(super) fn rows(store: &Store, request: ScanRequest<'_>) -> (Vec<String>, ScanOutcome) {
     let mut rows = Vec::new();
     let outcome = store.scan(&request, &mut |scanned| {
         rows.extend(texts(&scanned));

@@ -8,7 +8,7 @@ use logmesh_base::condition::Condition;
 use logmesh_base::format::DiskFormat;
 use logmesh_base::record::{DETECTED_LEVEL, Labels};
 use logmesh_base::rows::{Counting, LineText};
-use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::segment::{Class, ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 use parking_lot::Mutex;
@@ -92,6 +92,14 @@ fn counts_listings_and_searches_need_no_other_headers() {
         world.scan(&ScanRequest { condition: Some(&id), ..ScanRequest::new("default", ALWAYS, &segments) });
     assert_eq!(found.iter().flat_map(texts).filter(|line| line.contains(&id_of(199))).count(), 3);
     assert_eq!(outcome.damaged, []);
+}
+
+#[test]
+fn a_listing_has_no_labels_of_a_class_that_is_left_out() {
+    let (world, _) = filled(world());
+    store(&world, Class(1).part(0).unwrap(), [(222, at(1), Vec::new(), String::new())].into_iter());
+    index(&world);
+    assert_eq!(Question { by_level: true, ..ALL }.streams(&world).len(), 200);
 }
 
 #[test]
@@ -276,7 +284,7 @@ impl Question {
         let add = |rows: logmesh_base::rows::Rows| {
             for (stream, row) in rows.streams.iter().flat_map(|it| it.rows.clone().map(move |row| (it, row))) {
                 let level = self.by_level.then(|| rows.metadata_of(row));
-                let name = stream.labels.value(if self.by_app { "app" } else { "zone" });
+                let name = Vec::from_iter(stream.labels.iter().filter(|(name, _)| self.by_app || *name == "zone"));
                 let key = format!("{name:?} {:?} {level:?}", self.alike_until(rows.timestamps[row]));
                 *counts.lock().entry(key).or_default() +=
                     rows.count_of(row) + u64::from(self.with_bytes) * rows.line_len(row) as u64;
@@ -443,7 +451,7 @@ fn number(labels: &Labels) -> Option<u64> {
     labels.value("app")?.strip_prefix("app-")?.parse().ok()
 }
 
-fn id_of(stream: u32) -> String {
+pub(super) fn id_of(stream: u32) -> String {
     blake3::hash(&stream.to_le_bytes()).to_hex()[..32].to_owned()
 }
 

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use logmesh_base::condition::Condition;
 
 use super::FEW_PARTS;
+use crate::id_stripes::StripeReader;
 use crate::index::DetachedIndex;
 use crate::keys::IndexPage;
 use crate::partial::Sliced;
@@ -14,7 +15,7 @@ use crate::scan::outcome::Findings;
 use crate::scan::plan::Planner;
 use crate::scan::skip::Verdict;
 use crate::sort_rows::label_of;
-use crate::window_index::{Names, WindowIndex};
+use crate::window_index::{Names, STRIPED_EXTENTS_MIN, WindowIndex};
 
 /// Names and values of labels, each with the ascending numbers of the streams that have it in any case.
 type Labelled<'a> = BTreeMap<(&'a str, &'a str), Vec<u32>>;
@@ -39,6 +40,9 @@ pub(super) fn rule_out(
         heads.push((numbers[at] as usize, head.to_vec()));
         Some(())
     })?;
+    let read_stripe = |number| index.stripe(number);
+    let stripes = (skipper.has_id() && numbers.len() >= STRIPED_EXTENTS_MIN).then(|| index.stripes()).flatten();
+    let stripes = stripes.map(|stripes| StripeReader::new(stripes, &read_stripe));
     let ask = |(extent, head): &(usize, Vec<u8>)| {
         let has_label = |block: usize, name: &str, value: Option<&str>| match value
             .and_then(|value| labelled.get(&(name, value)))
@@ -47,8 +51,9 @@ pub(super) fn rule_out(
             Some((streams, sliced)) => sliced.may_have(block, streams),
             None => names.as_ref().is_none_or(|names| names.contains_key(name)),
         };
-        let detached =
+        let mut detached =
             DetachedIndex::decode(view, (cover.id(&cover.extents[*extent]), request.tenant), head, &has_label)?;
+        detached.stripes = stripes.as_ref().zip(Some(*extent));
         Some((*extent, skipper.ask_index(&detached.head, &detached, &detached.blocks), detached.blocks))
     };
     let mut answers = Vec::new();
