@@ -58,6 +58,31 @@ fn three_nodes_group_more_values_than_fit_into_memory() {
 }
 
 #[test]
+fn quantiles_of_more_values_than_fit_into_memory_are_exact() {
+    let _turn = Weight::Heavy.turn();
+    let settings = [("LOGMESH_QUERY_MEMORY_MAX", "8MiB"), ("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")];
+    let (mesh, start) = (Mesh::start(2, &settings), (now_nanos() / SECOND - 700) * SECOND);
+    let push = |node: u64, numbers: std::ops::Range<u64>| {
+        let records = numbers.map(|n| Record { at: start + n * 1_000_000 + 1, line: format!("took={n}") });
+        Protocol::LokiProtobuf.push_well(&mesh.client(node as usize), "shop", &Vec::from_iter(records));
+    };
+    (0..12).for_each(|part| push(part / 6, part * 50_000..(part + 1) * 50_000));
+    // Both nodes have these.
+    push(1, 200_001..200_101);
+    let median = |window| format!("quantile_over_time(0.5, {{app=`shop`}} | logfmt | unwrap took [{window}]) by (app)");
+    let (found, lines) = instant(&mesh.client(0), &median("10m"), start + 600 * SECOND);
+    assert_eq!((found, lines / 600_000), (json!([["shop", "299999.5"]]), 2));
+
+    let [first, last] = [120, 600].map(|seconds| (start + seconds * SECOND).to_string());
+    let params = [("query", &*median("2m")), ("start", &first), ("end", &last), ("step", "2m"), ("align", "false")];
+    let reply = mesh.client(1).get_with("/loki/api/v1/query_range", &params).unwrap();
+    assert!(reply.status == 200 && reply.is_complete(), "{}", reply.text());
+    let points = reply.json()["data"]["result"][0]["values"].take();
+    let values = Vec::from_iter(points.as_array().unwrap().iter().map(|point| point[1].as_str().unwrap()));
+    assert_eq!(values, ["59999.5", "179999.5", "299999.5", "419999.5", "539999.5"]);
+}
+
+#[test]
 #[ignore = "pushes five million lines; `make soak-groups` runs it"]
 fn five_million_groups_stay_within_the_memory_limit() {
     let _turn = Weight::Alone.turn();

@@ -184,7 +184,7 @@ pub(crate) fn rank(value: f64) -> i64 {
 }
 
 /// Returns the value with this [`rank`].
-fn value_of(rank: i64) -> f64 {
+pub(crate) fn value_of(rank: i64) -> f64 {
     let bits = if rank < 0 { rank ^ i64::MAX } else { rank };
     if rank == i64::MIN { f64::NAN } else { f64::from_bits(bits.cast_unsigned()) }
 }

@@ -16,6 +16,7 @@ mod error;
 mod exact;
 mod field_paths;
 mod fingerprint;
+mod focus;
 mod groups;
 mod inflation;
 mod ip;
@@ -51,6 +52,7 @@ pub use error::{EvalError, ParseError, PlanError, TimeError, abridged};
 pub use exact::{CompactSum, ExactSum, Moments};
 pub use field_paths::json_field_paths;
 pub use fingerprint::Fingerprint;
+pub use focus::{Focus, Focused};
 pub use groups::{GroupsPart, Pass, limit_threads};
 pub use lexer::{skip_blank, token_len};
 pub use parser::{

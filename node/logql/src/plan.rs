@@ -16,9 +16,10 @@ use logmesh_base::record::Labels;
 use logmesh_base::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::ast::{Expr, LogExpr, Stage};
+use crate::ast::{Expr, LogExpr, RangeOp, Stage};
 use crate::budget::Budget;
 use crate::error::PlanError;
+use crate::focus::Focus;
 use crate::groups::Pass;
 use crate::parser::parse;
 use crate::runner::{Allowance, Runner};
@@ -116,6 +117,16 @@ impl Plan {
     /// magnitudes, instead of an error. Among equal ones, it returns the first.
     pub fn keeping_largest(self) -> Self {
         Self { keeps_largest: true, ..self }
+    }
+
+    /// Returns whether the query computes a quantile.
+    pub fn has_quantile(&self) -> bool {
+        self.part.leaves().iter().any(|leaf| leaf.aggregation.op == RangeOp::QuantileOverTime)
+    }
+
+    /// Makes all nodes round the samples of quantiles. [`Focus::outcome`] then tells whether the result is exact.
+    pub fn focused(self, focus: &Arc<Focus>) -> Self {
+        Self { part: self.part.focused(focus), ..self }
     }
 
     /// Returns the part that runs next to the data, or `None` if the query needs no records, such as `1 + 1`.
@@ -275,6 +286,13 @@ impl Part {
         &self.params
     }
 
+    fn focused(mut self, focus: &Arc<Focus>) -> Self {
+        let Work::Metric { leaves, .. } = &mut self.work else { return self };
+        let quantiles = leaves.iter_mut().filter(|leaf| leaf.aggregation.op == RangeOp::QuantileOverTime);
+        quantiles.for_each(|leaf| leaf.focus = Some(focus.clone()));
+        Self { text: format!("{}{focus}{}", cuts::UNCACHED, self.text), ..self }
+    }
+
     pub(crate) fn matchers(&self) -> &[StreamMatcher] {
         &self.matchers
     }
@@ -309,6 +327,9 @@ impl TryFrom<PartWire> for Part {
     type Error = PlanError;
 
     fn try_from(wire: PartWire) -> Result<Self, PlanError> {
+        if let Some((focus, text)) = wire.text.strip_prefix(cuts::UNCACHED).and_then(Focus::take) {
+            return Ok(Part::new(&parse(text)?, &wire.params)?.0.focused(&Arc::new(focus)));
+        }
         let (part, _) = Part::new(&parse(&wire.text)?, &wire.params)?;
         Ok(if wire.text.starts_with(cuts::UNCACHED) { part.uncached() } else { part })
     }

@@ -39,7 +39,12 @@ impl QueryService {
         convert: impl FnOnce(QueryResult, Cost) -> T + Send + 'static,
     ) -> Result<Evaluated<T>, QueryError> {
         let plan = limited_plan(&self.limiter.readers(&scope.tenants), expr, params)?;
-        self.evaluate_plan(scope, plan, convert).await
+        if !plan.has_quantile() {
+            return self.evaluate_plan(scope, plan, convert).await;
+        }
+        let Evaluated { result: (result, cost), completeness, admitted } =
+            Box::pin(self.evaluate_quantiles(scope, (expr, params), plan)).await?;
+        Ok(Evaluated { result: self.run_blocking(move || convert(result, cost)).await?, completeness, admitted })
     }
 
     /// Like [`QueryService::evaluate_with`], but keeps the limit of series in `params`. Only for results that no client gets.
@@ -185,7 +190,7 @@ pub(super) fn streams_of(result: QueryResult) -> Vec<Stream> {
 }
 
 /// Plans a query within the limits of its tenants.
-fn limited_plan(readers: &Readers, expr: &Expr, params: &QueryParams) -> Result<Plan, QueryError> {
+pub(super) fn limited_plan(readers: &Readers, expr: &Expr, params: &QueryParams) -> Result<Plan, QueryError> {
     plan_within(readers, expr, &QueryParams { series_max: readers.count_max(Limit::Series), ..*params })
 }
 
@@ -201,7 +206,7 @@ pub(super) fn plan_within(readers: &Readers, expr: &Expr, params: &QueryParams) 
 }
 
 /// Returns the error of a failed merge. Names the limit if the tenant's maximum of series is the cause.
-fn failure(readers: &Readers, error: &EvalError) -> QueryError {
+pub(super) fn failure(readers: &Readers, error: &EvalError) -> QueryError {
     if let EvalError::SeriesMax(reached) = error
         && let Err(exceeded) = readers.check(Limit::Series, u64::from(*reached) + 1, error)
     {

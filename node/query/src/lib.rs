@@ -36,6 +36,7 @@ mod overview;
 mod pacing;
 mod passes;
 mod quality;
+mod quantiles;
 mod repeated;
 mod run;
 mod service;

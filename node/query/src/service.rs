@@ -218,6 +218,13 @@ impl<T> Evaluated<T> {
 }
 
 impl Cost {
+    /// Adds the cost of another query.
+    pub(super) fn merge(&mut self, Self { bytes, rows, rows_kept, blocks, nodes, explanation }: &Self) {
+        (self.bytes, self.blocks, self.nodes) = (self.bytes + bytes, self.blocks + blocks, self.nodes.max(*nodes));
+        (self.rows, self.rows_kept) = (self.rows + rows, self.rows_kept + rows_kept);
+        self.explanation.add(explanation);
+    }
+
     /// Adds the cost of a scan.
     pub(super) fn add(&mut self, scope: &Scope, results: &ScanResults) {
         if scope.shows_cost() {

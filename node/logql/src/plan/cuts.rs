@@ -151,7 +151,7 @@ impl Part {
         !self.text.starts_with(UNCACHED) && self.text.len() + UNCACHED.len() <= QUERY_BYTES_MAX
     }
 
-    fn leaves(&self) -> &[Leaf] {
+    pub(super) fn leaves(&self) -> &[Leaf] {
         match &self.work {
             Work::Log(_) => &[],
             Work::Metric { leaves, .. } => leaves,

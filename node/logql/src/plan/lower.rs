@@ -6,6 +6,8 @@
 //! `max_over_time`. It does not work for `max` of `count_over_time`: the lines of a series can be on several nodes, so
 //! the counts of these nodes must be added first.
 
+use std::sync::Arc;
+
 use logmesh_template::regexes::{TextRegex, anchored};
 
 use super::Origins;
@@ -14,6 +16,7 @@ use crate::ast::{
     RangeOp, Selector, VectorAggregation, VectorOp,
 };
 use crate::error::PlanError;
+use crate::focus::Focus;
 use crate::series_labels::SeriesLabels;
 
 /// A range aggregation with the labels of its series.
@@ -26,6 +29,8 @@ pub(crate) struct Leaf {
     pub(crate) origins: Origins,
     /// Whether another scan evaluates it.
     pub(crate) is_left_out: bool,
+    /// How the samples of a quantile are rounded, if they are.
+    pub(crate) focus: Option<Arc<Focus>>,
 }
 
 /// The expression that the coordinator evaluates. Its leaves are the results of range aggregations.
@@ -155,6 +160,7 @@ impl Lowering {
             key,
             origins: Origins::default(),
             is_left_out: false,
+            focus: None,
         });
         self.leaves.len() - 1
     }

@@ -167,7 +167,7 @@ impl Merged {
     /// Calls `visit` for the series that are in all `shares`, and whose hashes are at least `start` and exact.
     fn visit(&mut self, leaf: &Leaf, shares: &[Share], start: u64, visit: &mut Visitor<'_>) -> Result<(), Stop> {
         self.groups.unite();
-        let source = Source::new(&leaf.aggregation, &self.groups, shares, start..self.end);
+        let source = Source::new(leaf, &self.groups, shares, start..self.end);
         visit(&mut self.groups, &source)
     }
 }

@@ -10,16 +10,16 @@ mod quantile;
 use std::collections::VecDeque;
 
 use super::series::Point;
-use crate::ast::{RangeAggregation, RangeOp};
+use crate::ast::RangeOp;
 use crate::exact::{CompactSum, Moments};
 use crate::partial::Pane;
-use crate::plan::Grid;
+use crate::plan::{Grid, Leaf};
 use crate::summary::{Summary, is_greater, is_less};
 use counter::CounterWindow;
 
 /// The ranges of all steps of an aggregation.
 pub(super) struct Ranges<'a> {
-    aggregation: &'a RangeAggregation,
+    leaf: &'a Leaf,
     grid: Grid,
     /// For each step, the numbers of the first and last pane in its range.
     panes: Vec<(u32, u32)>,
@@ -28,15 +28,15 @@ pub(super) struct Ranges<'a> {
 }
 
 impl<'a> Ranges<'a> {
-    pub(super) fn new(aggregation: &'a RangeAggregation, grid: Grid) -> Self {
+    pub(super) fn new(leaf: &'a Leaf, grid: Grid) -> Self {
         let panes: Vec<_> =
-            (0..grid.len()).map(|step| grid.panes_of(step, aggregation.range, aggregation.offset)).collect();
-        Self { aggregation, grid, are_single: panes.iter().all(|(first, last)| first == last), panes }
+            (0..grid.len()).map(|step| grid.panes_of(step, leaf.aggregation.range, leaf.aggregation.offset)).collect();
+        Self { leaf, grid, are_single: panes.iter().all(|(first, last)| first == last), panes }
     }
 
     /// Appends the values of the range function to `points`. `panes` contains the summarised samples, oldest first.
     pub(super) fn add_points(&self, panes: &mut [Pane], points: &mut Vec<Point>) {
-        let aggregation = self.aggregation;
+        let aggregation = &self.leaf.aggregation;
         let window: &mut dyn Window = match aggregation.op {
             RangeOp::StdvarOverTime => &mut MomentsWindow { moments: Moments::default(), root: false },
             RangeOp::StddevOverTime => &mut MomentsWindow { moments: Moments::default(), root: true },
@@ -44,7 +44,7 @@ impl<'a> Ranges<'a> {
             RangeOp::MaxOverTime => &mut ExtremeWindow { beats: is_greater, best: VecDeque::new() },
             RangeOp::FirstOverTime => &mut EdgeWindow { last: false },
             RangeOp::LastOverTime => &mut EdgeWindow { last: true },
-            RangeOp::QuantileOverTime => &mut *quantile::window(panes, aggregation, self.are_single),
+            RangeOp::QuantileOverTime => &mut *quantile::window(panes, self.leaf, self.are_single),
             RangeOp::RateCounter => &mut CounterWindow::new(panes, aggregation, self.grid),
             RangeOp::AvgOverTime => &mut SumWindow::new(Divisor::Count),
             RangeOp::Rate => &mut SumWindow::new(Divisor::Fixed(aggregation.range.as_seconds())),

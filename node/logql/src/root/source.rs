@@ -7,16 +7,15 @@ use logmesh_template::Interrupt;
 use super::mismatch;
 use super::range::Ranges;
 use super::series::{Point, Series, Sink, Stop};
-use crate::ast::RangeAggregation;
 use crate::error::EvalError;
 use crate::groups::{Cell, Group, Groups, Kept, Layout, Lines, Shard, Share, Sieve, Sweep, Table};
 use crate::partial::Pane;
-use crate::plan::Grid;
+use crate::plan::{Grid, Leaf};
 use crate::summary::Summary;
 
 /// Says which groups of a pass become series. Threads can share it.
 pub(super) struct Source<'a> {
-    aggregation: &'a RangeAggregation,
+    leaf: &'a Leaf,
     grid: Grid,
     layout: Layout,
     shares: &'a [Share],
@@ -52,13 +51,8 @@ struct Values<'a> {
 }
 
 impl<'a> Source<'a> {
-    pub(super) fn new(
-        aggregation: &'a RangeAggregation,
-        groups: &Groups,
-        shares: &'a [Share],
-        hashes: Range<u64>,
-    ) -> Self {
-        Self { aggregation, grid: groups.grid(), layout: groups.layout().clone(), shares, hashes }
+    pub(super) fn new(leaf: &'a Leaf, groups: &Groups, shares: &'a [Share], hashes: Range<u64>) -> Self {
+        Self { leaf, grid: groups.grid(), layout: groups.layout().clone(), shares, hashes }
     }
 
     /// Passes the series to `sink`. The groups must be united.
@@ -72,11 +66,11 @@ impl<'a> Source<'a> {
     }
 
     pub(super) fn reader(&self) -> Reader<'_> {
-        let (aggregation, kept) = (self.aggregation, Kept::by(self.aggregation));
+        let (aggregation, kept) = (&self.leaf.aggregation, Kept::by(&self.leaf.aggregation));
         let values = Values {
             divisor: if aggregation.op.is_rate() { aggregation.range.as_seconds() } else { 1.0 },
             sweep: Sweep::new(self.grid.len()),
-            ranges: matches!(kept, Kept::Sample(_)).then(|| Ranges::new(aggregation, self.grid)),
+            ranges: matches!(kept, Kept::Sample(_)).then(|| Ranges::new(self.leaf, self.grid)),
             panes: Vec::new(),
             points: Vec::new(),
             groups: 0,

@@ -6,6 +6,7 @@
 //! the rows of each step.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Rows, StreamRows};
@@ -20,6 +21,7 @@ use super::steps::Steps;
 use super::{Stats, line_of, lines_bytes, rows_within};
 use crate::ast::{Grouping, RangeOp, Stage};
 use crate::error::{EvalError, PlanError, abridged};
+use crate::focus::Focus;
 use crate::groups::{Amounts, Kept, Lines};
 use crate::inflation::{Inflation, source_bytes};
 use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, Selection};
@@ -36,6 +38,7 @@ pub(super) struct LeafRunner {
     sampler: Option<Sampler>,
     /// Whether the values of samples are needed, and not only their number.
     keeps_samples: bool,
+    focus: Option<Arc<Focus>>,
     pub(super) steps: Steps,
     series: SeriesTable,
     /// The empty table for the steps of the query, while `series` is by cell.
@@ -69,6 +72,7 @@ impl LeafRunner {
             pipeline: Pipeline::new(&stages, &output)?.at(grid.time(grid.len() - 1)),
             sampler: aggregation.unwrap.as_ref().map(Sampler::new).transpose()?,
             keeps_samples: matches!(Kept::by(aggregation), Kept::Sample(_)),
+            focus: leaf.focus.clone(),
             steps: Steps::new(grid, aggregation),
             series: SeriesTable::new(leaf.key.clone(), Kept::by(aggregation), grid),
             by_step: None,
@@ -120,7 +124,8 @@ impl LeafRunner {
     }
 
     pub(super) fn add_rows(&mut self, rows: &Rows) -> Result<(), EvalError> {
-        let time = self.steps.record_range();
+        let rounded = self.focus.as_ref().map(|focus| with_rounded_samples(rows.clone(), focus));
+        let (rows, time) = (rounded.as_ref().unwrap_or(rows), self.steps.record_range());
         self.needs_metadata = self.pipeline.needs_metadata(rows);
         if self.keeps_samples {
             let first = |end: &mut usize, count: &u32| Some(std::mem::replace(end, *end + *count as usize));
@@ -368,6 +373,7 @@ impl LeafRunner {
         let (mut sample, mut samples) = (None, None);
         if let Some(sampler) = &self.sampler {
             let Some(value) = sampler.sample(&mut labels) else { return Ok(None) };
+            let value = self.focus.as_ref().map_or(value, |focus| focus.round(value));
             (sample, samples) = (Some(value), self.origins.column(sampler.label(), &labels));
         }
         if let Some((kind, details)) = labels.fields.error() {
@@ -472,6 +478,11 @@ pub(super) fn rows_of(selection: Selection, range: Range<usize>) -> Box<dyn Iter
         Selection::All => Box::new(range),
         Selection::Some(found) => Box::new(found.into_iter()),
     }
+}
+
+fn with_rounded_samples(mut rows: Rows, focus: &Focus) -> Rows {
+    rows.detached.samples.iter_mut().flatten().for_each(|sample| *sample = focus.round(*sample));
+    rows
 }
 
 fn pipeline_error(kind: &str, details: &str, labels: &RowLabels<'_>) -> EvalError {

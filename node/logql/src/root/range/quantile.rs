@@ -3,21 +3,20 @@
 //! logarithmic time.
 
 use super::Window;
-use crate::ast::RangeAggregation;
 use crate::distribution::rank;
 use crate::partial::Pane;
+use crate::plan::Leaf;
 use crate::summary::Summary;
 
 /// Returns the fastest window for these panes. `are_single` says whether each range is a single pane.
-pub(super) fn window(panes: &mut [Pane], aggregation: &RangeAggregation, are_single: bool) -> Box<dyn Window> {
-    let quantile = aggregation.parameter.unwrap_or(f64::NAN);
+pub(super) fn window<'a>(panes: &mut [Pane], leaf: &'a Leaf, are_single: bool) -> Box<dyn Window + 'a> {
     if (are_single || panes.len() == 1)
-        && let Some(values) = panes.iter_mut().map(|pane| select(&mut pane.summary, quantile)).collect()
+        && let Some(values) = panes.iter_mut().map(|pane| select(&mut pane.summary, leaf)).collect()
     {
         return Box::new(SinglePanes(values));
     }
     panes.iter_mut().for_each(|pane| _ = pane.summary.settle());
-    Box::new(QuantileWindow::new(panes, quantile))
+    Box::new(QuantileWindow::new(panes, leaf))
 }
 
 /// The quantile of each pane, for ranges that consist of a single pane.
@@ -34,19 +33,19 @@ impl Window for SinglePanes {
 }
 
 /// Returns a quantile of a pane, if possible without sorting its samples.
-fn select(pane: &mut Summary, quantile: f64) -> Option<f64> {
+fn select(pane: &mut Summary, leaf: &Leaf) -> Option<f64> {
     let Summary::Distribution(distribution) = pane else { return None };
     let (Some(samples), mut skipped) = (distribution.unsettled(), 0) else {
-        return Some(interpolate(quantile, distribution.sample_count(), distribution.finder()));
+        return Some(interpolate(leaf, distribution.sample_count(), distribution.finder()));
     };
-    Some(interpolate(quantile, samples.len() as u64, |at| {
+    Some(interpolate(leaf, samples.len() as u64, |at| {
         let from = std::mem::replace(&mut skipped, at as usize);
         *samples[from..].select_nth_unstable_by_key(at as usize - from, |value| rank(*value)).1
     }))
 }
 
-struct QuantileWindow {
-    quantile: f64,
+struct QuantileWindow<'a> {
+    leaf: &'a Leaf,
     /// All distinct values in ascending order.
     distinct: Vec<f64>,
     /// A Fenwick tree of the number of occurrences of each value. Its indices start at 1.
@@ -54,15 +53,15 @@ struct QuantileWindow {
     count: u64,
 }
 
-impl QuantileWindow {
+impl<'a> QuantileWindow<'a> {
     /// The distributions in `panes` must be settled.
-    fn new(panes: &[Pane], quantile: f64) -> Self {
+    fn new(panes: &[Pane], leaf: &'a Leaf) -> Self {
         let mut distinct: Vec<f64> =
             panes.iter().flat_map(|pane| counts(&pane.summary)).map(|(value, _)| *value).collect();
         distinct.sort_by_key(|value| rank(*value));
         distinct.dedup_by_key(|value| rank(*value));
         let tree = vec![0; distinct.len() + 1];
-        Self { quantile, distinct, tree, count: 0 }
+        Self { leaf, distinct, tree, count: 0 }
     }
 
     fn change(&mut self, pane: &Summary, enters: bool) {
@@ -117,7 +116,7 @@ impl QuantileWindow {
     }
 }
 
-impl Window for QuantileWindow {
+impl Window for QuantileWindow<'_> {
     fn enter(&mut self, _at: usize, pane: &Summary) {
         self.change(pane, true);
     }
@@ -127,13 +126,14 @@ impl Window for QuantileWindow {
     }
 
     fn value(&mut self, _within: &[Pane], _start: usize, _step: usize) -> f64 {
-        interpolate(self.quantile, self.count, |at| self.nth(at))
+        interpolate(self.leaf, self.count, |at| self.nth(at))
     }
 }
 
 /// Interpolates linearly between the two nearest of `count` values, as in Prometheus. `nth` returns a value by its index
 /// in the sorted values, and is called with ascending indexes.
-fn interpolate(quantile: f64, count: u64, mut nth: impl FnMut(u64) -> f64) -> f64 {
+fn interpolate(leaf: &Leaf, count: u64, mut nth: impl FnMut(u64) -> f64) -> f64 {
+    let quantile = leaf.aggregation.parameter.unwrap_or(f64::NAN);
     if count == 0 || quantile.is_nan() {
         return f64::NAN;
     }
@@ -146,7 +146,9 @@ fn interpolate(quantile: f64, count: u64, mut nth: impl FnMut(u64) -> f64) -> f6
     let rank = quantile * (count - 1) as f64;
     let lower = rank.floor();
     let weight = rank - lower;
-    nth(lower as u64) * (1.0 - weight) + nth((lower as u64 + 1).min(count - 1)) * weight
+    let nearest = [nth(lower as u64), nth((lower as u64 + 1).min(count - 1))];
+    leaf.focus.iter().for_each(|focus| nearest.into_iter().for_each(|sample| focus.note(sample)));
+    nearest[0] * (1.0 - weight) + nearest[1] * weight
 }
 
 fn lowest_bit(cell: usize) -> usize {
