@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { choose, copiedBy, eventually, found, look, nodes, push, run, search } from "./browser.mjs";
+import { choose, copiedBy, eventually, found, look, nodes, push, run, search, settled as isIdle } from "./browser.mjs";
 import { loadReal } from "./real.mjs";
 
 const SLOW = ["/export", "/search", "/checkout", "/cart", "/login", "/"];
@@ -21,6 +21,7 @@ await run(async open => {
   await oddValues(page);
   await plainText(page);
   await typed(page, access, application);
+  await slowCharts(page);
   for (const [name, options] of Object.entries({ dark: { colorScheme: "dark" }, narrow: { width: 420 } })) {
     const other = await open(chart.replace(nodes[0], nodes[2]), options);
     await other.locator(".curve").first().waitFor();
@@ -321,4 +322,40 @@ async function typed(page, access, application) {
   await page.unrouteAll();
   await button(page, "Try again").click();
   await page.locator(".stack").waitFor();
+}
+
+/** Holds back the requests that reach into the older half of the range. */
+async function slowCharts(page) {
+  // The newest minutes have no lines.
+  const to = (Math.ceil(Date.now() / 60e3) + 2) * 60e3;
+  const span = { start: new Date(to - 3600e3).toISOString(), end: new Date(to).toISOString() };
+  const lines = '{host=~"app.*|edge.*"}';
+  const drawn = () => page.locator(".curve, .stack").evaluateAll(all => all.map(it => it.getAttribute("d")));
+  const partly = page.getByText("The chart covers only the newest");
+  const questions = [{ query: lines, view: "chart", by: "host", show: "time" }, { query: `sum(rate(${lines}[1m]))` }];
+  for (const question of questions) {
+    await page.goto(`${nodes[0]}/?${new URLSearchParams({ ...question, ...span })}`);
+    await page.locator(".curve, .stack").first().waitFor({ state: "attached" });
+    await isIdle(page);
+    const whole = await drawn();
+    let release;
+    const released = new Promise(done => (release = done));
+    await page.route(/v1\/(query|query_range|search)$/, async route => {
+      const form = new URLSearchParams(route.request().postData());
+      if (form.has("start") ? form.get("start") / 1e6 < to - 1800e3 : form.get("query").includes("[1h]")) await released;
+      await route.continue().catch(() => {});
+    });
+    await page.reload();
+    await partly.waitFor();
+    await look(page, `growing-${question.view ?? "typed"}`);
+    await page.getByRole("button", { name: "Stop" }).last().click();
+    await isIdle(page);
+    assert(await partly.isVisible());
+    await page.reload();
+    await partly.waitFor();
+    release();
+    await isIdle(page);
+    await eventually(async () => assert.deepEqual([await partly.count(), await drawn()], [0, whole]));
+    await page.unrouteAll();
+  }
 }

@@ -13,11 +13,11 @@ import type { Labels } from "./lines";
 import { type Filter, withParser, withStage } from "./logql";
 import { type Asked, limitOf, measure, type Measured, queryOf } from "./measure";
 import { type Curve, keyOf, numbersOf } from "./metric";
-import { Chart } from "./plot";
+import { Chart, Partly } from "./plot";
 import { COUNT, type Measure, MEASURES, needsNumbers, type Question } from "./question";
 import { type Column, Ranking } from "./ranking";
 import { withSaved } from "./saved";
-import { adjust, type Answer, answer, busy, go, live, note, place, total, untilStopped } from "./search";
+import { adjust, type Answer, answer, busy, go, live, note, place, stop, total, untilStopped } from "./search";
 import type { Range } from "./time";
 import { copy } from "./toast";
 import { NUMBER, scaleOf } from "./units";
@@ -43,6 +43,7 @@ function Pane({ of }: { of: Answer }): VNode {
     show: question.show ?? (question.by.length ? "top" : "time"),
     lines,
     range: selection ?? of.range,
+    isGrowing: true,
   };
   const [attempt, setAttempt] = useState(0);
   const key = JSON.stringify([asked, of.run, attempt]);
@@ -56,6 +57,7 @@ function Pane({ of }: { of: Answer }): VNode {
     const show = (measured: Measured) => isCurrent && setState({ key, measured });
     measure(asked, controller.signal, { show, note }).catch((failure: Error) => {
       const error = controller.signal.aborted ? STOPPED : failure.message;
+      controller.abort();
       if (isCurrent) setState(before => ({ key, error, measured: before.key === key ? before.measured : undefined }));
     });
     return () => {
@@ -71,7 +73,14 @@ function Pane({ of }: { of: Answer }): VNode {
     <section class="analysis" aria-label="Chart">
       <Controls show={asked.show} limit={limitOf(asked)} />
       <div class={`values${state.key === key ? "" : " old"}`} tabIndex={0} role="region" aria-label="Result">
-        {isRunning && <p class="progress">Counting…</p>}
+        {isRunning && (
+          <p class="progress">
+            Counting…{" "}
+            <button type="button" class="btn" onClick={stop}>
+              Stop
+            </button>
+          </p>
+        )}
         {error && (
           <p class="answer bad" role="alert">
             <span>
@@ -130,6 +139,7 @@ function Result(measured: Measured): VNode {
   if (!rows.length) return <Nothing {...asked} />;
   return (
     <>
+      <Partly progress={chart?.progress} />
       {chart ? (
         <OverTime key={key} {...measured} chart={chart} open={open} />
       ) : (
@@ -197,7 +207,7 @@ function Nothing({ by, of, measure }: Asked): VNode {
 }
 
 function Footer(measured: Measured): VNode {
-  const { asked, rows, groups, chart, complete, isDone } = measured;
+  const { asked, rows, groups, chart, complete, isDraft, isDone } = measured;
   const { by, top, range } = asked;
   const { span, selection } = place.value;
   const query = chart?.query ?? queryOf(asked, "since" in span && !selection ? span.since : range[1] - range[0]);
@@ -210,7 +220,8 @@ function Footer(measured: Measured): VNode {
       span: selection ? { from: selection[0], to: selection[1] } : span,
     });
   const all = by.length > 1 ? "combination" : "value";
-  const some = `The ${top < 0 ? "lowest" : "top"} ${count(rows.length)}${groups ? ` of ${plural(groups, all)}` : ""}.`;
+  const among = groups ? ` of ${plural(groups, all)}` : isDraft ? " among the newest lines" : "";
+  const some = `The ${top < 0 ? "lowest" : "top"} ${count(rows.length)}${among}.`;
   return (
     <footer>
       <p>

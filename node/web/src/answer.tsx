@@ -32,7 +32,8 @@ export function Answer(): VNode {
   const isSlow = useDelay(busy.value, 200);
   if (silentSince.value) return <NoNode />;
   if (problem.value) return <Problem />;
-  const progress = bars.value?.run === (busy.value || stopped.value) ? bars.value.progress : 0;
+  const drawn = answer.value?.run === busy.value ? (answer.value.metric?.progress ?? 0) : 0;
+  const progress = bars.value?.run === (busy.value || stopped.value) ? bars.value.progress : drawn;
   if (stopped.value) return <Stopped progress={progress} />;
   if (busy.value && (previewed.value === busy.value || [...awaited.value.values()].some(ids => ids.length)))
     return <Waiting />;
@@ -46,7 +47,8 @@ export function Answer(): VNode {
             </>
           ) : answer.value?.run === busy.value ? (
             <>
-              <b>Counting.</b> The first lines are here, and {share(progress, 1)} of the range is counted.
+              <b>Counting.</b> {!drawn && "The first lines are here, and "}
+              {share(progress, 1)} of the range is counted.
             </>
           ) : (
             <>

@@ -6,7 +6,7 @@ import { Switch } from "./controls";
 import { count, length, moment } from "./format";
 import type { Labels } from "./lines";
 import { type Curve, numbersOf } from "./metric";
-import { Chart } from "./plot";
+import { Chart, Partly } from "./plot";
 import { COUNT } from "./question";
 import { Ranking } from "./ranking";
 import { answer, go, place } from "./search";
@@ -41,9 +41,10 @@ export function Graph(): VNode {
             The query has too many series. These are the {count(metric!.curves.length)} highest at the end of the range.
           </p>
         )}
+        <Partly progress={metric!.progress} />
         {metric!.curves.length ? (
           <Series key={`${isOnce} ${query}`} query={query} range={range} metric={metric!} />
-        ) : (
+        ) : metric!.progress ? null : (
           <div class="none-found">
             <b>No values</b>
             <p>No line in {isOnce ? "this time" : "this range"} contributes to the query.</p>

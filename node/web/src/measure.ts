@@ -2,8 +2,10 @@
 
 import type { Labels } from "./lines";
 import { lex, quote, withStage } from "./logql";
-import { askEvery, askOnce, type Curve, type Curves, keyOf, type Point, withPoint } from "./metric";
+import { askEvery, askOnce, controllerOf, FIRST_SHARE, keyOf, PATIENCE, withPoints } from "./metric";
+import type { Curve, Curves, Point } from "./metric";
 import { type Measure, needsNumbers, type Question, type Show } from "./question";
+import { hasStatus } from "./send";
 import { type Range, stepOf, writeLength } from "./time";
 
 export interface Asked extends Question {
@@ -15,6 +17,8 @@ export interface Asked extends Question {
   step?: number;
   /** Whether the number of all groups is not needed, which saves a query. */
   isBrief?: boolean;
+  /** Whether a slow chart is shown while it fills in. */
+  isGrowing?: boolean;
 }
 
 export interface Measured {
@@ -25,7 +29,9 @@ export interface Measured {
   /** The number of all groups; none while it is not known. */
   groups: number | null;
   /** The groups over time; none unless they were asked for. */
-  chart: (OverTime & { curves: Curve[] }) | null;
+  chart: (OverTime & Pick<Curves, "curves" | "progress">) | null;
+  /** Whether only the newest lines have chosen the groups, which have no values yet. */
+  isDraft?: boolean;
   complete: boolean;
   isDone: boolean;
 }
@@ -62,12 +68,43 @@ export async function measure(
     return reply.curves;
   };
   const once = async (query: string) => take(await askOnce(query, to, signal));
-  let rows = await once(queryOf(asked, to - from));
+  const draw = (rows: Curve[], isDraft: boolean, patience: number, signal: AbortSignal, lines: string) => {
+    const grow = (chart: Curves & OverTime) => {
+      take(chart);
+      show({ asked, measures: [asked.measure], rows, groups: null, chart, complete, isDraft, isDone: false });
+      return chart;
+    };
+    if (!asked.isGrowing) return askOverTime({ ...asked, lines }, signal);
+    return askOverTime({ ...asked, lines }, signal, { show: grow, patience }).then(grow);
+  };
+  const drafting = controllerOf(signal);
+  const draft: { groups?: string; chart?: Promise<(Curves & OverTime) | null> } = {};
+  const sketch = async () => {
+    let found: Pick<Curve, "labels">[] = asked.by.length ? [] : [{ labels: {} }];
+    for (let share = FIRST_SHARE; !found.length && share < 1; share *= 4)
+      found = (await askOnce(queryOf(asked, Math.ceil((to - from) * share)), to, drafting.signal)).curves;
+    const rows = found.map(({ labels }) => ({ labels, values: [] }));
+    draft.groups = only(asked, rows);
+    return rows.length ? draw(rows, true, 0, drafting.signal, draft.groups) : null;
+  };
+  const isSketched = asked.isGrowing && asked.show === "time";
+  const timer = setTimeout(() => isSketched && (draft.chart = sketch().catch(() => null)), PATIENCE);
+  let rows = await once(queryOf(asked, to - from))
+    .finally(() => clearTimeout(timer))
+    // The parts of the chart can succeed where the whole range takes too long.
+    .catch(async error => (hasStatus(error, 504) && (await draft.chart), Promise.reject(error)));
+  const sketched = rows.length && draft.groups === only(asked, rows) ? await draft.chart : null;
+  drafting.abort();
   rows.sort((a, b) => Math.sign(asked.top) * (b.values[0]! - a.values[0]!));
   let groups = !asked.by.length || rows.length < limitOf(asked) ? rows.length : null;
   const chosen = groups === null ? { ...asked, lines: only(asked, rows) } : asked;
   const measures = [...new Set([asked.measure, ...(asked.show === "table" ? furtherMeasures(asked) : [])])];
-  const overTime = asked.show === "time" && rows.length ? await askOverTime(chosen, signal) : null;
+  const hasChart = asked.show === "time" && rows.length > 0;
+  const overTime = sketched
+    ? { ...sketched, query: measureOf(chosen, asked.measure, sketched.step) }
+    : hasChart
+      ? await draw(rows, false, draft.chart ? 0 : PATIENCE, signal, chosen.lines)
+      : null;
   const chart = overTime && { ...overTime, curves: take(overTime) };
   const update = (isDone: boolean) => show({ asked, measures, rows, groups, chart, complete, isDone });
   for (const further of rows.length ? measures.slice(1) : []) {
@@ -87,10 +124,15 @@ export async function measure(
 const furtherMeasures = ({ measure }: Asked): Measure[] =>
   needsNumbers(measure) ? ["count", "mean", "p50", "p95", "max"] : ["count"];
 
+interface Filling {
+  show: (chart: Curves & OverTime) => void;
+  patience: number;
+}
+
 /** Evaluates the measure of all groups for each step. */
-export function askOverTime(asked: Asked, signal: AbortSignal): Promise<Curves & OverTime> {
+export function askOverTime(asked: Asked, signal: AbortSignal, filling?: Filling): Promise<Curves & OverTime> {
   const { range, step = stepOf(2 * (range[1] - range[0])) } = asked;
-  return askSteps(window => measureOf(asked, asked.measure, window), { range, step }, signal);
+  return askSteps(window => measureOf(asked, asked.measure, window), { range, step }, signal, filling);
 }
 
 /** The last step can be shorter than the others. It has its own query, so that it counts no lines after the range. */
@@ -98,19 +140,25 @@ export async function askSteps(
   queryFor: (window: number) => string,
   { range: [from, to], step: wanted }: { range: Range; step: number },
   signal: AbortSignal,
+  filling?: Filling,
 ): Promise<Curves & OverTime> {
   const step = Math.min(wanted, to - from);
   const [count, rest] = [Math.floor((to - from) / step), (to - from) % step];
   const query = queryFor(step);
-  const [whole, last] = await Promise.all([
-    askEvery(query, { first: from + step, step, count }, signal),
-    rest ? askOnce(queryFor(rest), to, signal) : null,
-  ]);
   const points = Array.from({ length: count + Math.sign(rest) }, (_, at): Point => {
     const window: Range = [from + at * step, Math.min(to, from + (at + 1) * step)];
     return { time: (window[0] + window[1]) / 2, window };
   });
-  return { ...(last ? withPoint(whole, last, count) : whole), points, step, query };
+  let last: Curves | null = null;
+  const chartOf = (some: Curves) => {
+    return { ...(last ? withPoints(some, last, count) : some), progress: some.progress, points, step, query };
+  };
+  const growth = filling && { ...filling, show: (some: Curves) => filling.show(chartOf(some)) };
+  const [whole] = await Promise.all([
+    askEvery(query, { first: from + step, step, count }, signal, { growth }),
+    rest ? askOnce(queryFor(rest), to, signal).then(found => (last = found)) : null,
+  ]);
+  return chartOf(whole);
 }
 
 /** Returns the query for a measure of all groups, in windows of this length. */
@@ -149,6 +197,7 @@ const FALLIBLE = "json logfmt unpack line_format label_format ip == > >= < <=".s
 
 /** Returns the log query for the lines of these groups. */
 function only({ lines, by }: Asked, rows: Curve[]): string {
+  if (!by.length || !rows.length) return lines;
   const test = (labels: Labels) => by.map(name => `${name}=${quote(labels[name] ?? "")}`).join(" and ");
   // Halves keep the expression shallow, because nodes limit its depth.
   const any = (some: Curve[]): string => {

@@ -22,6 +22,8 @@ export interface Curves extends Completeness {
   curves: Curve[];
   /** Bytes that the nodes have read. */
   bytes: number;
+  /** The share of the points that is evaluated, from the newest on; none if all are. */
+  progress?: number;
 }
 
 type Result = { stats?: Stats } & (
@@ -41,28 +43,78 @@ export function askOnce(query: string, time: number, signal: AbortSignal, previe
   return request({ query, time: justBefore(time) }, () => 0, signal, preview);
 }
 
+/** Milliseconds after which a chart is drawn in parts. A node names the hosts that it waits for sooner. */
+export const PATIENCE = 1500;
+/** The first of these parts is this share of the range. */
+export const FIRST_SHARE = 1 / 32;
+
+/** How a slow chart fills in, from its newest point. */
+export interface Growth {
+  show: (curves: Curves) => void;
+  /** Milliseconds for which it is tried as a whole. */
+  patience: number;
+  /** Milliseconds of lines in a point. Shorter parts would read most lines again. */
+  window?: number;
+}
+
 /** Evaluates a query `count` times, for the lines before `first`, before `first + step`, and so on. */
-export function askEvery(
+export async function askEvery(
   query: string,
   { first, step, count }: Record<"first" | "step" | "count", number>,
   signal: AbortSignal,
-  preview?: Preview,
+  { preview, growth }: { preview?: Preview; growth?: Growth } = {},
 ): Promise<Curves> {
-  const [start, end] = [first, first + (count - 1) * step].map(justBefore);
-  const params = { query, start, end, step: step / 1000, align: "false" };
-  return request(params, time => Math.round((time - first) / step), signal, preview);
+  const ask = (from: number, to: number, signal: AbortSignal, preview?: Preview) => {
+    const [start, end] = [from, to - 1].map(at => justBefore(first + at * step));
+    const params = { query, start, end, step: step / 1000, align: "false" };
+    return request(params, time => Math.round((time - first) / step), signal, preview);
+  };
+  let size = Math.ceil(Math.max(count * FIRST_SHARE, (growth?.window ?? 0) / step));
+  // In a template, the present time is that of the last point of a request.
+  if (!growth || 2 * size > count || /\{\{[^}]*\b(now|date)\b/.test(query)) return ask(0, count, signal, preview);
+  if (growth.patience) {
+    const whole = controllerOf(signal);
+    const timer = setTimeout(() => whole.abort(), growth.patience);
+    try {
+      // Parts would each wait for a slow host.
+      return await ask(0, count, whole.signal, preview && (curves => (clearTimeout(timer), preview(curves))));
+    } catch (error) {
+      if (signal.aborted || !whole.signal.aborted) throw error;
+    } finally {
+      whole.abort();
+    }
+  }
+  for (let to = count, newer: Curves | null = null; ; ) {
+    const [from, begun, before]: [number, number, Curves | null] = [Math.max(0, to - size), performance.now(), newer];
+    const add = (part: Curves): Curves => ({
+      ...(before ? withPoints(part, before, 0) : part),
+      progress: from ? 1 - from / count : undefined,
+    });
+    newer = add(await ask(from, to, signal, preview && (part => preview(add(part)))));
+    if (!from) return newer;
+    growth.show(newer);
+    [to, size] = [from, performance.now() - begun < PATIENCE ? 2 * size : size];
+  }
 }
 
-/** Adds the curves of a single further point, which has the index `at`. */
-export function withPoint(all: Curves, point: Curves, at: number): Curves {
+/** Returns a controller that `signal` aborts, too. */
+export function controllerOf(signal: AbortSignal): AbortController {
+  const controller = new AbortController();
+  signal.addEventListener("abort", () => controller.abort(), { signal: controller.signal });
+  if (signal.aborted) controller.abort();
+  return controller;
+}
+
+/** Adds the curves of later points, whose indexes count from `first`. */
+export function withPoints(all: Curves, later: Curves, first: number): Curves {
   const curves = new Map(all.curves.map(curve => [keyOf(curve.labels), curve]));
-  for (const { labels, values } of point.curves) {
+  for (const { labels, values } of later.curves) {
     const curve = curves.get(keyOf(labels)) ?? { labels, values: [] };
-    curve.values[at] = values[0];
+    values.forEach((value, at) => (curve.values[first + at] = value));
     curves.set(keyOf(labels), curve);
   }
-  const warnings = [...(all.warnings ?? []), ...(point.warnings ?? [])];
-  return { ...(all.complete ? point : all), warnings, curves: [...curves.values()], bytes: all.bytes + point.bytes };
+  const warnings = [...new Set([...(all.warnings ?? []), ...(later.warnings ?? [])])];
+  return { ...(all.complete ? later : all), warnings, curves: [...curves.values()], bytes: all.bytes + later.bytes };
 }
 
 /** A point includes its own nanosecond, but a range on the page excludes its end. */
@@ -86,6 +138,9 @@ async function request(
     return toCurves(last, indexOf);
   } catch (error) {
     if (!(error instanceof NodeError)) throw error;
+    // Only Loki's routes divide a quantile that exceeds the memory.
+    const isLarge = error.status === 400 && /query\.memory_max|result of a node is larger/.test(error.message);
+    if (preview && isLarge && /quantile_over_time/i.test(`${params.query}`)) return request(params, indexOf, signal);
     throw new NodeError(error.message.replace(STEP_ADVICE, "; choose a shorter range or fewer lines"), error.status);
   }
 }

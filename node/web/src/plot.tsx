@@ -4,7 +4,7 @@ import type { Signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useMemo, useRef, useState } from "preact/hooks";
 import { axis, useLength, useWidth } from "./canvas";
-import { clock, moment } from "./format";
+import { clock, moment, share } from "./format";
 import { groupOf, type Labels } from "./lines";
 import { type Curve, keyOf, numbersOf, type Point } from "./metric";
 import { nameOf, Ranking, type RankingProps } from "./ranking";
@@ -346,3 +346,7 @@ function Readout({ drawn, cursor: { at, series }, left, width, points, scale, le
     </div>
   );
 }
+
+/** Says how much of a chart is drawn, unless that is all. */
+export const Partly = ({ progress }: { progress?: number }): VNode | null =>
+  progress ? <p class="note">The chart covers only the newest {share(progress, 1)} of the range.</p> : null;

@@ -22,6 +22,7 @@ import {
   toMissing,
 } from "./node";
 import { isAboutOwnHost, isForwarder, members } from "./members";
+import { controllerOf } from "./metric";
 import { afterPaint } from "./paint";
 import { type Question, readQuestion, writeQuestion } from "./question";
 import { knowSaved } from "./saved";
@@ -282,11 +283,7 @@ export function stop(): void {
 }
 
 /** Returns a controller for a further request about the answer. `stop` aborts it, too. */
-export function untilStopped(): AbortController {
-  const controller = new AbortController();
-  running.signal.addEventListener("abort", () => controller.abort(), { signal: controller.signal });
-  return controller;
-}
+export const untilStopped = (): AbortController => controllerOf(running.signal);
 
 /** Runs the query of the current place. Its predecessor is cancelled. */
 export async function run(): Promise<void> {

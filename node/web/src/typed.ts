@@ -2,7 +2,7 @@
 
 import type { Labels } from "./lines";
 import { lex, quote, type Token, withStage } from "./logql";
-import { askEvery, askOnce, type Curves, type Point, type Preview } from "./metric";
+import { askEvery, askOnce, type Curves, PATIENCE, type Point, type Preview } from "./metric";
 import { isName, type Show } from "./question";
 import { hasStatus } from "./send";
 import { type Range, stepOf } from "./time";
@@ -45,7 +45,9 @@ export async function askMetric(
     const count = Math.floor((to - from) / step) + 1;
     const first = to - (count - 1) * step;
     const points = Array.from({ length: count }, (_, at) => pointAt(first + at * step));
-    return await asked(points, false, early => askEvery(query, { first, step, count }, signal, early));
+    return await asked(points, false, show =>
+      askEvery(query, { first, step, count }, signal, { preview: show, growth: { show, patience: PATIENCE, window } }),
+    );
   } catch (error) {
     if (!isTooLarge(error)) throw error;
     return once(`topk(${CUT_SERIES}, ${query}\n)`, true);
