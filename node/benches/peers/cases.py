@@ -33,6 +33,10 @@ class Query:
     counts_groups: bool = False
     # Whether the spellings are the name of a label, whose values are listed.
     lists_values: bool = False
+    # A search in words for the same lines.
+    words: str = ""
+    # Whether the reads of a cold run have a bound.
+    takes_few_reads: bool = False
     # Whether the query was chosen after the tuning. Such rows are reported separately.
     held_out: bool = False
 

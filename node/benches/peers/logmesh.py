@@ -21,6 +21,8 @@ CLEANUP_PUSHES_MIN = 64
 class Logmesh(Server):
     name = "Logmesh"
     may_be_incomplete = False
+    # The reads from files that the last query has explained.
+    last_reads = 0
 
     def __init__(self, binary: Path, data: Path, *options: str) -> None:
         port, self.mesh = free_port(), f"127.0.0.1:{free_port()}"
@@ -88,7 +90,8 @@ class Logmesh(Server):
             parameters |= {"time": logs.end}
         route = "query" if "time" in parameters else "query_range"
         seconds, data = self.ask_completely(f"{route}?{urlencode(parameters)}")
-        result = data["result"]
+        result, scans = data["result"], data["stats"].get("explain", {}).get("nodes", [])
+        self.last_reads = sum((scan.get("report") or {}).get("disk", {}).get("reads", 0) for scan in scans)
         if query.returns_lines:
             return seconds, of_lines(entry[0] for stream in result for entry in stream["values"])
         if not query.step:

@@ -19,6 +19,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import product
 from pathlib import Path
+from statistics import median
 from tempfile import TemporaryDirectory
 from urllib.parse import urlencode
 
@@ -30,7 +31,7 @@ from logs import HOUR, Logs, generate
 from members import Members
 from report import Report, Row, Target
 from system import Server, System
-from timing import RUNS, Timing, measure_in_turns
+from timing import RUNS, Timing, measure, measure_in_turns
 from victorialogs import VictoriaLogs
 
 TARGETS = {
@@ -39,7 +40,12 @@ TARGETS = {
     "cpu": Target("CPU time to store", "s", 0.5, 0.3),
     "disk": Target("disk", "MB", 0.8, 0.6),
     "mesh": Target("CPU time of three members, against one node", "ms", 2, slack=20),
+    "reads": Target("reads of a cold question, against 500", "reads", 1),
+    "words": Target("words with their translation, against LogQL", "ms", 2, slack=5),
+    "memory": Target("peak memory, against 2 GB", "MB", 1),
 }
+READS_MAX = 500
+MEMORY_MB = 2000
 DAY = 24 * HOUR
 MILLIONS_PER_DAY = 1000
 LINE_BYTES = 230
@@ -131,6 +137,7 @@ def compare(binary: Path, logs: Cluster, starts: dict[str, Callable[[], Server]]
     for name, start in starts.items():
         with closing(start()) as system:
             cpu[name] = logs.store(binary, system)
+            add_peak(table, logs, "storing", system)
             system.stop()
             disk[name] = Server.disk_bytes(system) / 1e6
     for key, values in [("cpu", cpu), ("disk", disk)]:
@@ -138,13 +145,36 @@ def compare(binary: Path, logs: Cluster, starts: dict[str, Callable[[], Server]]
     questions = questions_about(logs)
     with ExitStack() as stack:
         systems = [stack.enter_context(closing(start())) for start in starts.values()]
+        systems[0].settle_fully()
         logs.choose_values(systems[0])
         for target, query in questions:
             timings = measure_in_turns({system: spellings(system, query) for system in systems}, logs, query, RUNS)
             add_row(table, logs.directory.name, target, query, timings)
+            if query.words:
+                compare_words(systems[0], logs, query, table)
+        add_peak(table, logs, "asking", systems[0])
     for target, query in questions:
-        timings = {name: ask_cold(start, logs, query) for name, start in starts.items()}
+        timings = {name: ask_cold(start, logs, query, table) for name, start in starts.items()}
         add_row(table, f"{logs.directory.name}, cold", target, query, timings)
+
+
+def add_peak(table: Report, logs: Cluster, work: str, system: Server) -> None:
+    if system.name == Logmesh.name:
+        values = {system.name: system.peak_bytes() / 1e6}
+        table.add(Row(logs.directory.name, f"peak memory while {work}", TARGETS["memory"], values, False, MEMORY_MB))
+
+
+def compare_words(node: Server, logs: Cluster, query: Query, table: Report) -> None:
+    """A lasting query is translated only once, so that its translation does not count."""
+    typed = measure(node, logs, query, query.logql)
+    for name, lasting in [("words", "false"), ("lasting words", "true")]:
+        parameters = {"words": logs.fill(query.words), "start": logs.start, "end": logs.end, "lasting": lasting}
+        runs = [node.get(f"/logmesh/v1/words?{urlencode(parameters)}") for _ in range(RUNS)]
+        timing = measure(node, logs, query, json.loads(runs[0][2])["query"].replace("$", "$$"))
+        values = {node.name: timing.milliseconds + (lasting == "false") * 1e3 * median(run[0] for run in runs)}
+        kind = f"{logs.directory.name}, {name}"
+        table.add(Row(kind, query.name, TARGETS["words"], values, query.held_out, typed.milliseconds))
+        check_answers(table, kind, query, {node.name: typed, name: timing})
 
 
 def compare_mesh(binary: Path, logs: Cluster, table: Report) -> None:
@@ -176,7 +206,7 @@ def questions_about(logs: Cluster) -> list[tuple[Target, Query]]:
     return [(target, replace(query, step=query.step * logs.step)) for target, query in questions]
 
 
-def ask_cold(start: Callable[[], Server], logs: Logs, query: Query) -> Timing:
+def ask_cold(start: Callable[[], Server], logs: Cluster, query: Query, table: Report) -> Timing:
     """Asks once, after a start and with the files dropped from the page cache."""
     with closing(start()) as system:
         system.settle()
@@ -184,6 +214,9 @@ def ask_cold(start: Callable[[], Server], logs: Logs, query: Query) -> Timing:
         system.drop_cached_files()
         [text] = spellings(system, query)
         seconds, answer = system.ask(logs, query, text)
+        if query.takes_few_reads and type(system) is Logmesh:
+            values = {system.name: system.last_reads}
+            table.add(Row(f"{logs.directory.name}, cold", query.name, TARGETS["reads"], values, False, READS_MAX))
         return Timing(seconds * 1e3, answers={text: answer})
 
 
