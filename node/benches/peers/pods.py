@@ -41,7 +41,7 @@ TARGETS = {
     "disk": Target("disk", "MB", 0.8, 0.6),
     "mesh": Target("CPU time of three members, against one node", "ms", 2, slack=20),
     "reads": Target("reads of a cold question, against 500", "reads", 1),
-    "words": Target("words with their translation, against LogQL", "ms", 2, slack=5),
+    "words": Target("words with their translation, against LogQL", "ms", 2),
     "memory": Target("peak memory, against 2 GB", "MB", 1),
 }
 READS_MAX = 500
