@@ -60,6 +60,9 @@ SERVICE = "refund-api"
 class Cluster(Logs):
     """Logs that end at a full hour, and the directory of their stores."""
 
+    # Whether the last call of `store` has sent anything.
+    has_sent = False
+
     def __init__(self, directory: Path, millions: float, seconds: float) -> None:
         directory.mkdir(parents=True, exist_ok=True)
         self.directory, self.size = directory, round(millions * 1e6 * LINE_BYTES)
@@ -87,7 +90,8 @@ class Cluster(Logs):
             finally:
                 signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
         system.settle_fully()
-        seconds += system.cpu_seconds() if sent < count else 0
+        self.has_sent = sent < count
+        seconds += system.cpu_seconds() if self.has_sent else 0
         progress.write_text(json.dumps([count, seconds]))
         return float(seconds)
 
@@ -137,7 +141,8 @@ def compare(binary: Path, logs: Cluster, starts: dict[str, Callable[[], Server]]
     for name, start in starts.items():
         with closing(start()) as system:
             cpu[name] = logs.store(binary, system)
-            add_peak(table, logs, "storing", system)
+            if logs.has_sent:
+                add_peak(table, logs, "storing", system)
             system.stop()
             disk[name] = Server.disk_bytes(system) / 1e6
     for key, values in [("cpu", cpu), ("disk", disk)]:
