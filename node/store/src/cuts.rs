@@ -27,8 +27,8 @@ pub(crate) fn cuts(rows: &TenantRows<'_>, block_bytes: usize, is_wide: bool) -> 
     cuts
 }
 
-/// Whether a tenant has so many streams that most scans need few of its blocks. The full tails after the first one of a segment
-/// are not worth more blocks, because they will be coalesced.
+/// Whether a tenant gets small blocks with slices, which let a scan skip most of its streams. A full tail gets them only at the
+/// start of a segment, because later ones will be coalesced.
 pub(crate) fn is_wide(rows: &TenantRows<'_>, block_bytes: usize, is_first: bool) -> bool {
     rows.streams.len() >= STREAMS_MIN && {
         let bytes: usize = rows.rows.iter().map(row_bytes).sum();

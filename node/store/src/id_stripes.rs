@@ -96,7 +96,7 @@ impl<'a> StripeReader<'a> {
     }
 }
 
-/// The largest extents have hardly more pages than this gives stripes.
+/// Allows 256 stripes. Even a large extent has only a few pages for each.
 const BITS_MAX: u32 = 8;
 /// An index with fewer bytes of ids for each stripe is left out, because each of its pages would be copied many times.
 const SHARE_BYTES_MIN: usize = 256;

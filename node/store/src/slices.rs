@@ -1,4 +1,4 @@
-//! Slices: a header for each block of a large extent. A scan of few streams reads these instead of the labels of all streams.
+//! Slices: a header for each block of an extent with many streams. A scan of few reads these instead of all labels.
 //!
 //! They follow the sets of the index, and count towards its size, so older releases skip them. A section of the header has
 //! the offset of the first, and the end of each. They are optional: a scan that cannot read one reads the header.

@@ -153,7 +153,7 @@ impl IndexBuilder {
         }
         let (mut head, mut pages) = (vec![VERSION], Vec::new());
         self.summaries.iter().for_each(|summary| summary.put(&mut head));
-        // Each block can be a false positive, so many small ones need more precise ids.
+        // False positives grow with the number of blocks. More precise ids make up for that.
         let mut budgets = BUDGETS;
         budgets[Kind::Id.set()].precision_min += (self.summaries.len() / BLOCKS_PER_BIT).min(FURTHER_BITS_MAX);
         for (keys, budget) in self.sets.iter().zip(budgets) {
