@@ -39,7 +39,9 @@ fn erased_segments_cost_no_read_and_a_pending_deletion_reads_what_its_index_allo
 fn push(node: &Node, hour: u64) {
     let start = (now_nanos() / HOUR_NANOS - 1 - hour) * HOUR_NANOS;
     let entry = |row: u64| {
-        let (user, trace) = (user(if row == 0 { hour } else { HOURS }), blake3::hash(&(start + row).to_le_bytes()));
+        // An index admits a few ids that a block lacks, so the traces must not depend on the clock.
+        let trace = blake3::hash(format!("{hour} {row}").as_bytes());
+        let user = user(if row == 0 { hour } else { HOURS });
         json!([(start + row).to_string(), format!("user={user} trace={trace}")])
     };
     let (labels, values) = (json!({ "app": "shop", "hour": hour.to_string() }), Vec::from_iter((0..LINES).map(entry)));
