@@ -131,7 +131,7 @@ impl Encoder {
             bytes.extend(index.iter().flat_map(|index| index.pointer(entry, index_at)));
         }
         index.iter().for_each(|index| bytes.extend_from_slice(&index.bytes));
-        footer::append(&mut bytes, &entries, index.is_some());
+        footer::append(&mut bytes, &entries, index.map(|index| index.bytes.len()));
         let object_bytes = hasher.update(&bytes).count();
         let footer = Footer::read(&bytes, object_bytes).expect("`add` has checked each extent");
         Some(Ending { name: footer.name(*hasher.finalize().as_bytes()), footer, object_bytes, bytes })

@@ -57,7 +57,11 @@ impl Footer {
             return Err(ObjectError::Version(version));
         }
         let length = u32::from_le_bytes([a, b, c, d]) as usize;
-        if length > EXTENTS_MAX * ENTRY_BYTES_MAX { Err(ObjectError::Damaged) } else { Ok(length + trailer.len()) }
+        if length > (EXTENTS_MAX + 1) * ENTRY_BYTES_MAX {
+            Err(ObjectError::Damaged)
+        } else {
+            Ok(length + trailer.len())
+        }
     }
 
     /// Decodes the footer from the last bytes of the object `name`, which has `object_bytes` in all. Verifies the footer, but
@@ -87,15 +91,15 @@ impl Footer {
         if blake3::hash(input) != trailer[4..36] {
             return Err(ObjectError::Damaged);
         }
-        let mut entries: Vec<Entry> = Vec::new();
+        let (has_index, mut entries) = (trailer.ends_with(&[INDEXED_VERSION]), Vec::<Entry>::new());
+        let index_bytes = if has_index { take_u32(&mut input)? } else { 0 };
         while !input.is_empty() {
             let entry = Entry::take(&mut input)?;
             check_next(&entries, &entry.id)?;
             entries.push(entry);
         }
-        let has_index = trailer.ends_with(&[INDEXED_VERSION]);
-        let end = place(&mut entries, has_index) + length as u64;
-        if entries.is_empty() || end > object_bytes || has_index != (end < object_bytes) {
+        let end = place(&mut entries, has_index) + u64::from(index_bytes) + length as u64;
+        if entries.is_empty() || end != object_bytes {
             return Err(ObjectError::Damaged);
         }
         entries.shrink_to_fit();
@@ -154,15 +158,16 @@ pub(super) fn check_next(entries: &[Entry], id: &ExtentId) -> Result<(), ObjectE
 }
 
 /// Appends the footer for `entries` to all other bytes of an object.
-pub(super) fn append(out: &mut Vec<u8>, entries: &[Entry], has_index: bool) {
+pub(super) fn append(out: &mut Vec<u8>, entries: &[Entry], index_bytes: Option<usize>) {
     let start = out.len();
+    index_bytes.into_iter().for_each(|bytes| put_u64(out, bytes as u64));
     entries.iter().for_each(|entry| entry.put(out));
     let (length, hash) = (out.len() - start, blake3::hash(&out[start..]));
     out.extend_from_slice(&u32::try_from(length).expect("the entries are limited").to_le_bytes());
     out.extend_from_slice(hash.as_bytes());
     let [magic @ .., version] = MAGIC;
     out.extend(magic);
-    out.push(if has_index { INDEXED_VERSION } else { version });
+    out.push(if index_bytes.is_some() { INDEXED_VERSION } else { version });
 }
 
 /// Moves the ranges of `entries` to their positions in the object. Returns the position of the index, or else of the footer.
