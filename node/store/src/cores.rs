@@ -68,6 +68,19 @@ pub(crate) fn take_turns() {
     without_core(|| ());
 }
 
+/// Returns a function that gets the size of each finished part of some work. It takes turns once the work exceeds an ordinary
+/// seal, which must not fall behind.
+pub(crate) fn turns_by_size() -> impl FnMut(usize) {
+    let (mut done, mut due) = (0, FIRST_TURN_BYTES);
+    move |bytes| {
+        done += bytes;
+        if done > due {
+            due = done + TURN_BYTES;
+            take_turns();
+        }
+    }
+}
+
 /// Returns the number of cores for searches and sealing.
 pub fn count() -> usize {
     Some(CORES.load(Ordering::Relaxed)).filter(|cores| (1..*AVAILABLE).contains(cores)).unwrap_or(*AVAILABLE)
@@ -151,6 +164,9 @@ fn cores_of_host() -> Option<usize> {
     Some(mask.chars().filter_map(|digit| digit.to_digit(16)).map(|bits| bits.count_ones() as usize).sum())
 }
 
+/// The size of the records that are encoded or decoded in the first turn, and in each further one.
+const FIRST_TURN_BYTES: usize = 16 << 20;
+const TURN_BYTES: usize = 2 << 20;
 /// Ten times the time in which a piece of a block is read from the page cache.
 const CACHED_READ_MAX: Duration = Duration::from_micros(150);
 static CORES: AtomicUsize = AtomicUsize::new(0);

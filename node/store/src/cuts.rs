@@ -44,7 +44,7 @@ fn row_bytes(row: &Row<'_>) -> usize {
 /// limited, too.
 const ROW_BYTES: usize = 16;
 /// The size in full blocks that a tail does not exceed.
-pub(crate) const WIDE_BLOCKS: usize = 4;
+const WIDE_BLOCKS: usize = 4;
 /// A block of a wide tenant ends with a service once it has one of this many parts of its full size.
 const SERVICE_PARTS: usize = 4;
 /// The numbers of streams from which it ends with a service, and with any stream. A scan decodes the labels of all.

@@ -9,7 +9,7 @@ use logmesh_base::segment::ExtentId;
 use crate::batch::check_streams;
 use crate::columns::{ColumnError, Decoder, Encoder};
 use crate::cores;
-use crate::cuts::{WIDE_BLOCKS, cuts, is_wide};
+use crate::cuts::{cuts, is_wide};
 use crate::error::{ReadError, SealError};
 use crate::header::{BlockEntry, Header, IndexSize, Outline, Part, TenantStreams};
 use crate::keys::{Home, Place};
@@ -59,7 +59,7 @@ impl Sealed {
         let encoder = &mut Encoder::new()?;
         let sorted = SortedRows::from_batches(batches).map_err(|_| ColumnError::Index)?;
         let row_order = RowOrder::of(&sorted).encode(encoder)?;
-        let mut searchable = searchable::encoder(format.disk())?;
+        let (mut searchable, mut end_part) = (searchable::encoder(format.disk())?, cores::turns_by_size());
         let (mut blocks, mut entries, mut filters, mut counts) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let is_wide = |rows| format.disk() >= DiskFormat::Six && is_wide(rows, format.block_bytes(), id.from == 0);
         for (tenant, rows) in (0u32..).zip(&sorted.tenants) {
@@ -80,9 +80,7 @@ impl Sealed {
                 filters.extend_from_slice(&filter);
                 entries.push(BlockEntry { part: Part::of(&block), ..entry });
                 blocks.push(Bytes::from(block));
-                if blocks.len() > WIDE_BLOCKS {
-                    cores::take_turns();
-                }
+                end_part(sorted.iter().map(|row| row.line.len() + row.metadata.len()).sum());
             }
         }
         let mut sections = Sections::default();
@@ -318,8 +316,10 @@ fn encode(
 /// Checks that every batch can be rebuilt from the sealed bytes.
 fn check(sealed: &Sealed, entries: &[LedgerEntry]) -> Result<(), SealError> {
     let copy = Sealed::from_bytes(&sealed.to_bytes()).and_then(Sealed::open).map_err(SealError::encoding)?;
-    let (from, mut wrong) = (copy.header.id.from, None);
-    let rebuilt = copy.rebuild(&|_| true, &mut |seq, batch| {
+    let (from, mut wrong, mut end_part) = (copy.header.id.from, None, cores::turns_by_size());
+    // The decoded blocks take no more memory than the batches did.
+    let rebuilt = copy.rebuild_in(1, &|_| true, &mut |seq, batch| {
+        end_part(batch.as_ref().map_or(0, Vec::len));
         if batch.is_none_or(|canonical| id_of(&canonical) != Some(entries[(seq - from) as usize].id)) {
             wrong.get_or_insert(seq);
         }

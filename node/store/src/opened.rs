@@ -61,7 +61,9 @@ impl Opened {
 
     /// Decodes the rows of some batches. `batch_of` has the batch of each row. If it is empty, decodes all rows.
     fn decode(&self, mut batch_of: &[u32], batches: Range<usize>) -> Vec<Option<BlockRows>> {
+        let mut end_part = cores::turns_by_size();
         let decode = |(entry, bytes): (&BlockEntry, &Option<Bytes>)| {
+            end_part(entry.lines_bytes as usize);
             let Some(own) = batch_of.split_off(..entry.row_count()).filter(|_| self.header.is_searchable()) else {
                 return decode_block(bytes.as_ref()?, entry, &self.header).ok();
             };
