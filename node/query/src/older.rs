@@ -12,6 +12,11 @@ pub(super) fn older_readers(seen: &Seen) -> impl Iterator<Item = NodeId> {
     seen.facts.iter().filter(|(_, facts)| !facts.contains_key(WORDS)).map(|(node, _)| *node)
 }
 
+/// Returns whether a live node speaks only versions of messages before `version`.
+pub(super) fn has_node_before(seen: &Seen, version: u8) -> bool {
+    seen.view.peers.iter().any(|(node, peer)| peer.live && seen.version_with(*node).is_some_and(|own| own < version))
+}
+
 /// Marks the answer to `work` as incomplete, if it has words or `fields` and such a node `has_read` for it.
 pub(super) fn note_older_readers(seen: &Seen, work: &Work, has_read: impl Fn(NodeId) -> bool, said: &mut Completeness) {
     if older_readers(seen).any(has_read) && has_additions(work) {

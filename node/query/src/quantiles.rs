@@ -15,6 +15,7 @@ use super::admit::{Admitted, NoMemory};
 use super::completeness::combine;
 use super::error::QueryError;
 use super::evaluate::{failure, limited_plan};
+use super::older::has_node_before;
 use super::service::{Cost, Evaluated, QueryService};
 use super::tenants::Scope;
 use super::wire::AnswerError;
@@ -132,9 +133,7 @@ impl Divided<'_> {
 
     /// An older node would not round its samples, so that their surplus copies could not be subtracted.
     fn all_know_focus(&self) -> bool {
-        let seen = self.service.coordinator.seen.borrow();
-        let is_older = |node| seen.version_with(node).is_some_and(|version| version < FOCUS_VERSION);
-        !seen.view.peers.iter().any(|(node, peer)| peer.live && is_older(*node))
+        !has_node_before(&self.service.coordinator.seen.borrow(), FOCUS_VERSION)
     }
 }
 

@@ -261,8 +261,7 @@ fn compares_footprints(service: &QueryService) -> bool {
 
 /// Returns whether a live node cannot decode a [`SlotQuery`].
 fn has_old_nodes(service: &QueryService) -> bool {
-    let seen = service.coordinator.seen.borrow();
-    seen.view.peers.iter().any(|(node, peer)| peer.live && seen.version_with(*node).is_some_and(|version| version < 6))
+    super::older::has_node_before(&service.coordinator.seen.borrow(), 6)
 }
 
 fn partials(results: ScanResults) -> Vec<Partial> {

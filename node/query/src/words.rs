@@ -18,7 +18,7 @@ use logmesh_protocol::time::TimeRange;
 
 use super::completeness::combine;
 use super::error::QueryError;
-use super::older::older_readers;
+use super::older::{has_node_before, older_readers};
 use super::overview::StreamSet;
 use super::saved_fields::SavedFields;
 use super::service::QueryService;
@@ -286,7 +286,7 @@ impl<'a> WordSearch<'a> {
     fn about_older_nodes(&self) -> Option<&'static str> {
         let seen = self.service.coordinator.seen.borrow();
         let live = || seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| node);
-        if live().any(|node| seen.version_with(*node).is_some_and(|version| version < WORDS_VERSION)) {
+        if has_node_before(&seen, WORDS_VERSION) {
             return Some(OLDER_NODES);
         }
         older_readers(&seen).any(|older| live().any(|node| *node == older)).then_some(PLAIN_NODES)
