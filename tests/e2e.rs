@@ -61,6 +61,7 @@ mod references;
 mod releases;
 mod restarts;
 mod retention;
+mod selectors;
 mod senders;
 mod setup;
 mod slow_host;

@@ -168,13 +168,13 @@ pub(crate) fn delete(node: &Node, arguments: &str, input: &str) -> Result<String
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }
 
-fn wait_status(node: &Node, is_wanted: fn(&str) -> bool) -> String {
+pub(crate) fn wait_status(node: &Node, is_wanted: fn(&str) -> bool) -> String {
     eventually(LONG_TIMEOUT, "the status of the erasure", || {
         delete(node, "--status", "").ok().filter(|it| is_wanted(it))
     })
 }
 
-fn is_erased(status: &str) -> bool {
+pub(crate) fn is_erased(status: &str) -> bool {
     status.contains("  erased  ")
 }
 

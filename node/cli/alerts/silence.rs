@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use logmesh::api::alerts::receivers::{DELIVERY_PATH, Delivery, Kind};
 use logmesh::api::alerts::silences::{self, NewSilence, PATH};
 use logmesh_logql::parse_selector;
+use logmesh_logql::{MatchOp, Matcher};
 
 use super::place::{Place, Ruler};
 use crate::output::{printable, stdout, table, warn};
@@ -93,7 +94,8 @@ impl Add {
 /// Returns the name that `matchers` require of an alert, if no rule has it.
 fn unknown_rule(ruler: &Ruler, matchers: &str) -> Option<String> {
     let matchers = parse_selector(matchers).ok()?;
-    let (_, name) = matchers.required().into_iter().find(|(label, _)| *label == "alertname")?;
+    let is_name = |it: &&Matcher| it.name == "alertname" && it.op == MatchOp::Equal && !it.value.is_empty();
+    let name = matchers.selector().matchers.iter().find(is_name)?.value.as_str();
     let groups = ruler.groups(&[("mesh", "true")]).ok()?;
     groups.iter().flat_map(|group| &group.rules).all(|rule| rule.name != name).then(|| name.to_owned())
 }

@@ -13,6 +13,7 @@ use crate::ip::{IpRange, IpSearch};
 use crate::phrase::Phrase;
 use crate::plan::{Part, Work};
 use origins::{Demand, Origins};
+pub(crate) use texts::required;
 use texts::{literals, values};
 
 impl Part {

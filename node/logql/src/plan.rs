@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_base::record::Labels;
+use logmesh_base::selection::Required;
 use logmesh_base::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -244,9 +245,9 @@ impl Part {
         &self.matchers
     }
 
-    /// Returns the names and values of labels that all matching streams have.
-    pub fn required(&self) -> Vec<(&str, &str)> {
-        let each = self.matchers.iter().map(StreamMatcher::required);
+    /// Returns labels that all matching streams have.
+    pub fn required(&self) -> Vec<Required> {
+        let each = self.matchers.iter().map(|matcher| matcher.required().to_vec());
         each.reduce(|all, one| all.into_iter().filter(|label| one.contains(label)).collect()).unwrap_or_default()
     }
 

@@ -1,8 +1,10 @@
 //! Compiled matchers for the labels of streams and for label filters.
 
 use std::fmt;
+use std::sync::OnceLock;
 
 use logmesh_base::record::Labels;
+use logmesh_base::selection::{Known, Required};
 use logmesh_template::regexes::{TextRegex, anchored};
 
 use crate::ast::{MatchOp, Matcher, Selector};
@@ -13,13 +15,14 @@ use crate::error::PlanError;
 pub struct StreamMatcher {
     selector: Selector,
     tests: Vec<TextTest>,
+    required: OnceLock<Vec<Required>>,
 }
 
 impl StreamMatcher {
     /// Compiles a selector.
     pub fn new(selector: &Selector) -> Result<Self, PlanError> {
         let tests = selector.matchers.iter().map(TextTest::new).collect::<Result<_, _>>()?;
-        Ok(Self { selector: selector.clone(), tests })
+        Ok(Self { selector: selector.clone(), tests, required: OnceLock::new() })
     }
 
     /// Returns whether the selector matches a stream with these labels.
@@ -29,22 +32,35 @@ impl StreamMatcher {
 
     /// Returns whether the selector matches, or `None` if that depends on a label for which `value_of` returns `None`.
     pub fn decide<'a>(&self, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<bool> {
+        self.decide_for_all(&|name| value_of(name).map_or(Known::Nothing, Known::Value))
+    }
+
+    /// Returns whether the selector matches all streams of a set or none of them, or `None` if too little is known.
+    pub fn decide_for_all<'a>(&self, known: &dyn Fn(&str) -> Known<'a>) -> Option<bool> {
         let mut decision = Some(true);
-        for test in &self.tests {
-            match value_of(&test.name) {
-                Some(value) if !test.matches(value) => return Some(false),
-                Some(_) => {}
-                None => decision = None,
+        for (test, Matcher { op, value, .. }) in self.tests.iter().zip(&self.selector.matchers) {
+            let matches = match (known(&test.name), op, value.as_str()) {
+                (Known::Value(value), ..) => Some(test.matches(value)),
+                (Known::Present, _, "") => Some(!test.matches("")),
+                (Known::Present, MatchOp::Match | MatchOp::NotMatch, ".+" | ".*") => Some(*op == MatchOp::Match),
+                (Known::Present | Known::Nothing, ..) => None,
+            };
+            if matches == Some(false) {
+                return matches;
             }
+            decision = decision.and(matches);
         }
         decision
     }
 
-    /// Returns the names and values of labels that all matching streams have.
-    pub fn required(&self) -> Vec<(&str, &str)> {
-        let matchers = self.selector.matchers.iter();
-        let equal = matchers.filter(|matcher| matcher.op == MatchOp::Equal && !matcher.value.is_empty());
-        equal.map(|matcher| (matcher.name.as_str(), matcher.value.as_str())).collect()
+    /// Returns labels that all matching streams have.
+    pub fn required(&self) -> &[Required] {
+        let of = |Matcher { name, op, value }: &Matcher| match op {
+            MatchOp::Equal if !value.is_empty() => Some(Required::one_of(name, [value])),
+            MatchOp::Match => crate::conditions::required(name, value),
+            MatchOp::Equal | MatchOp::NotEqual | MatchOp::NotMatch => None,
+        };
+        self.required.get_or_init(|| self.selector.matchers.iter().filter_map(of).collect())
     }
 
     /// Returns whether the selector tests a label.
@@ -102,6 +118,50 @@ impl TextTest {
             Check::NotEqual(unwanted) => value != unwanted,
             Check::Match(regex) => regex.is_match(value),
             Check::NotMatch(regex) => !regex.is_match(value),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::proptest;
+    use proptest::sample::select;
+
+    use super::*;
+
+    fn matcher(op: MatchOp, value: &str) -> StreamMatcher {
+        StreamMatcher::new(&Selector { matchers: vec![Matcher { name: "a".into(), op, value: value.into() }] }).unwrap()
+    }
+
+    #[test]
+    fn expressions_require_their_values_or_beginnings() {
+        for (regex, texts, is_prefix) in [
+            ("(?i)Disks", &["disks"][..], false),
+            ("(web|Shop)", &["shop", "web"], false),
+            ("^shop-.*", &["shop-"], true),
+            ("shop-(a.+|b)-c", &["shop-a", "shop-b"], true),
+            ("shop|.*", &[], false),
+            ("shop|", &[], false),
+        ] {
+            let expected = (!texts.is_empty()).then(|| Required { is_prefix, ..Required::one_of("a", texts) });
+            assert_eq!(matcher(MatchOp::Match, regex).required(), expected.as_slice(), "{regex}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn the_facts_for_indexes_agree_with_the_matcher(
+            op in select(&[MatchOp::Equal, MatchOp::NotEqual, MatchOp::Match, MatchOp::Match, MatchOp::NotMatch][..]),
+            parts in vec(select(&["k", "S", "é", "(?i)", "|", ".+", ".*", "k?", "(k|s.)", "[ks]", "s+", "$"][..]), 0..5),
+            values in vec("[kKsSéÉſ\u{212a}]{0,3}", 200),
+        ) {
+            let matcher = matcher(op, &parts.concat());
+            for value in values {
+                let matches = matcher.decide(|_| Some(&value)).unwrap();
+                assert!(!matches || matcher.required().iter().all(|it| it.admits(&value)), "{matcher} {value}");
+                assert!(value.is_empty() || matcher.decide_for_all(&|_| Known::Present) != Some(!matches));
+            }
         }
     }
 }

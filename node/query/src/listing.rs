@@ -3,9 +3,11 @@
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
+use logmesh_logql::StreamMatcher;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::segment::SegmentId;
-use logmesh_store::{Store, StreamRequest};
+use logmesh_protocol::selection::Known;
+use logmesh_store::{Hiding, Store, StreamRequest, TextRequest};
 
 use super::wire::{Listing, Outcome, labels_bytes, text_bytes};
 
@@ -17,6 +19,16 @@ pub(super) struct Listed<'a> {
     space: Space,
     /// Whether the coordinator marks a cut list as incomplete.
     may_be_cut: bool,
+}
+
+/// The streams of a listing.
+#[derive(Clone, Copy)]
+pub(super) struct Choice<'a> {
+    /// A stream must match one of these, if there are any.
+    pub(super) selectors: &'a [StreamMatcher],
+    /// The streams that the client may read.
+    pub(super) allowed: Option<&'a StreamMatcher>,
+    pub(super) hiding: Option<&'a dyn Hiding>,
 }
 
 struct Space {
@@ -61,11 +73,12 @@ impl<'a> Listed<'a> {
         }
     }
 
-    /// Adds the names or values of all streams, as far as the store has them ready. Returns the other segments.
+    /// Adds the names or values of the chosen streams, as far as the store has them ready. Returns the other segments.
     pub(super) fn add_indexed(
         &mut self,
         store: &Store,
-        request: StreamRequest<'_>,
+        streams: StreamRequest<'_>,
+        choice: Choice<'_>,
         ids: &[SegmentId],
     ) -> Vec<SegmentId> {
         let name = match self.list {
@@ -73,7 +86,8 @@ impl<'a> Listed<'a> {
             Listing::Names => None,
             Listing::Values(name) => Some(name.as_str()),
         };
-        store.label_texts(request, name, ids, &mut |text| self.space.add(&mut self.texts, text, text_bytes))
+        let request = TextRequest { streams, name, decide: &|known| choice.decide(known), hiding: choice.hiding };
+        store.label_texts(request, ids, &mut |text| self.space.add(&mut self.texts, text, text_bytes))
     }
 
     pub(super) fn size_bytes(&self) -> usize {
@@ -90,6 +104,17 @@ impl<'a> Listed<'a> {
             Listing::Names | Listing::Values(_) => Outcome::Texts(self.texts.into_iter().collect()),
         };
         Ok((outcome, self.space.is_cut))
+    }
+}
+
+impl Choice<'_> {
+    fn decide<'a>(self, known: &dyn Fn(&str) -> Known<'a>) -> Option<bool> {
+        let each = Vec::from_iter(self.selectors.iter().map(|selector| selector.decide_for_all(known)));
+        let is_wanted = each.is_empty() || each.contains(&Some(true));
+        match self.allowed.map_or(Some(true), |allowed| allowed.decide_for_all(known)) {
+            allowed if is_wanted || allowed == Some(false) => allowed,
+            Some(_) | None => each.iter().all(Option::is_some).then_some(false),
+        }
     }
 }
 
@@ -125,6 +150,23 @@ const BYTES_MAX: usize = 128 << 20;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_set_of_streams_is_listed_only_if_all_are_wanted_and_allowed() {
+        let parse = |text| logmesh_logql::RegexAllowance::default().parse_selector(text).unwrap();
+        let [all, none, some] = ["{a=~`.+`}", "{a=``}", "{a=`1`}"].map(parse);
+        for (selectors, allowed, expected) in [
+            (vec![], None, Some(true)),
+            (vec![&some, &all], Some(&all), Some(true)),
+            (vec![&all], Some(&some), None),
+            (vec![&some, &none], None, None),
+            (vec![&none], Some(&some), Some(false)),
+            (vec![&some], Some(&none), Some(false)),
+        ] {
+            let selectors = &Vec::from_iter(selectors.into_iter().cloned());
+            assert_eq!(Choice { selectors, allowed, hiding: None }.decide(&|_| Known::Present), expected);
+        }
+    }
 
     #[test]
     fn a_list_is_cut_only_for_a_coordinator_that_says_so() {

@@ -22,6 +22,7 @@ use logmesh_protocol::query::Selection;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Counting, LineTest, LineText, Rows};
 use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::selection::Required;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::limits::{Limit, Readers};
@@ -30,7 +31,7 @@ use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 
 use super::explain::{Report, report_of};
-use super::listing::Listed;
+use super::listing::{Choice, Listed};
 use super::mask::{Masks, visible};
 use super::repeated::ReadStreams;
 use super::tenants::{Scope, Tagger};
@@ -112,7 +113,7 @@ struct Run<'a> {
 struct RowRequest<'a> {
     range: TimeRange,
     matches: &'a (dyn Fn(&Labels) -> bool + Sync),
-    required: &'a [(&'a str, &'a str)],
+    required: &'a [Required],
     tests: &'a [LineTest<'a>],
     condition: Option<&'a Condition>,
     newest_first: bool,
@@ -389,7 +390,7 @@ impl Run<'_> {
         let wanted = RowRequest {
             range: query.range,
             matches: &|labels| selector.as_ref().is_none_or(|selector| selector.matches(labels)),
-            required: &selector.as_ref().map(StreamMatcher::required).unwrap_or_default(),
+            required: selector.as_ref().map(StreamMatcher::required).unwrap_or_default(),
             condition: None,
             tests: &[],
             newest_first: false,
@@ -417,7 +418,7 @@ impl Run<'_> {
         let wanted = RowRequest {
             range: query.range,
             matches: &matches,
-            required: &selector.required(),
+            required: selector.required(),
             condition: None,
             tests: &[],
             newest_first: false,
@@ -463,21 +464,21 @@ impl Run<'_> {
         let mut regexes = logmesh_logql::RegexAllowance::default();
         let parsed: Result<Vec<StreamMatcher>, _> = selectors.iter().map(|text| regexes.parse_selector(text)).collect();
         let selectors = parsed.map_err(|error| error.to_string())?;
-        let required = if let [selector] = &selectors[..] { selector.required() } else { Vec::new() };
-        let is_open = |selector: &StreamMatcher| selector.decide(|_| None) == Some(true);
-        let selects_all = selectors.iter().all(is_open) && self.selector.is_none() && self.tenants.len() == 1;
+        let required = if let [selector] = &selectors[..] { selector.required() } else { &[] };
         let mut read = ReadStats::default();
         for tenant in self.tenants {
             let tagger = Tagger::new(tenant, self.tenants);
             let mask = self.masks.mask(tenant, range).map(|mask| mask.until(self.cancelled));
-            let required = &tagger.stored(&required);
+            let required = &tagger.stored(required);
             let (mut rest, mut count) = (self.ids, FIRST_SEGMENTS);
-            let (request, is_plain) = (StreamRequest { tenant, range, required }, selects_all && mask.is_none());
+            let (request, is_plain) = (StreamRequest { tenant, range, required }, self.tenants.len() == 1);
+            let hiding = mask.as_ref().map(|mask| mask as &dyn Hiding);
+            let choice = Choice { selectors: &selectors, allowed: self.selector.as_ref(), hiding };
             while let Some(ids) = take_windows(&mut rest, count) {
                 if self.cancelled.is_raised() {
                     return Err(interrupted());
                 }
-                let ids = &if is_plain { found.add_indexed(self.store, request, ids) } else { ids.to_vec() };
+                let ids = &if is_plain { found.add_indexed(self.store, request, choice, ids) } else { ids.to_vec() };
                 let (mut maybe_deleted, mut charged, mut met) = (BTreeSet::new(), lease.charge(found.size_bytes()), 1);
                 let mut add = |labels: &Labels, tagged: &Labels| {
                     met += 1;

@@ -8,6 +8,7 @@ use logmesh_logql::Budget;
 use logmesh_protocol::query::Sources;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::Rows;
+use logmesh_protocol::selection::Required;
 use parking_lot::Mutex;
 
 use super::archived::LastFailure;
@@ -108,8 +109,8 @@ impl<'a> Tagger<'a> {
     }
 
     /// Returns the labels of `required` that streams have before they are tagged.
-    pub(super) fn stored<'l>(&self, required: &[(&'l str, &'l str)]) -> Vec<(&'l str, &'l str)> {
-        required.iter().copied().filter(|(name, _)| !self.needs_label(name)).collect()
+    pub(super) fn stored(&self, required: &[Required]) -> Vec<Required> {
+        required.iter().filter(|label| !self.needs_label(&label.name)).cloned().collect()
     }
 
     /// Returns whether tagging may rename a label.

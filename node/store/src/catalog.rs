@@ -15,6 +15,7 @@ use hashbrown::HashTable;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::record::Labels;
 use logmesh_base::segment::ExtentId;
+use logmesh_base::selection::Required;
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 use logmesh_blocks::{Index, SETS};
@@ -360,14 +361,16 @@ impl KeptIndex {
 
 impl Directory {
     /// Returns the indexes of all streams that have the `required` labels, and possibly of others, in ascending order.
-    pub(crate) fn candidates(&self, required: &[(&str, &str)]) -> Vec<u32> {
+    pub(crate) fn candidates(&self, required: &[Required]) -> Vec<u32> {
+        let has =
+            |labels: &Labels, label: &Required| labels.value(&label.name).is_some_and(|value| label.admits(value));
         // A label that the first and the last stream have is probably too common to be worth an index.
-        let is_common = |(name, value): &(&str, &str)| {
-            [self.streams.first(), self.streams.last()].iter().flatten().all(|labels| labels.value(name) == Some(value))
-        };
-        let mut rare = required.iter().filter(|label| !is_common(label)).peekable();
-        if let Some((name, value)) = rare.peek().filter(|_| !self.was_searched.swap(true, Ordering::Relaxed)) {
-            let found = (0..).zip(&self.streams).filter(|(_, labels)| labels.value(name) == Some(value));
+        let is_common =
+            |label: &Required| [self.streams.first(), self.streams.last()].iter().flatten().all(|it| has(it, label));
+        let mut rare = required.iter().filter(|label| !label.is_prefix && !is_common(label)).peekable();
+        let is_first = || !self.was_searched.swap(true, Ordering::Relaxed);
+        if let Some(label) = rare.peek().filter(|label| label.texts.len() == 1 && is_first()) {
+            let found = (0..).zip(&self.streams).filter(|(_, labels)| has(labels, label));
             return found.map(|(at, _)| at).collect();
         }
         let found = rare.peek().is_some().then(|| self.index.get_or_init(|| self.build_index()).find(rare));

@@ -8,9 +8,9 @@ use std::hash::BuildHasher;
 
 use foldhash::fast::RandomState;
 use logmesh_base::codec;
-use logmesh_base::record::{Labels, metadata_pairs, put_metadata};
+use logmesh_base::record::{metadata_pairs, put_metadata};
 use logmesh_base::segment::{ExtentId, Window};
-use logmesh_base::varint::{put_bytes, put_u64};
+use logmesh_base::varint::{put_bytes, put_u64, take_bytes};
 use logmesh_blocks::RowSet;
 
 use self::rollups::Rollups;
@@ -21,17 +21,18 @@ use crate::db::View;
 use crate::extent::Filed;
 use crate::index::DetachedIndex;
 use crate::keys::IndexPage;
+use crate::label_index::{hash_of, prefix_hashes};
 use crate::partial::Sliced;
 use crate::pieces::StoredPart;
 use crate::searchable;
 use crate::sections::Tag;
-use crate::sort_rows::stream_order;
+use crate::sort_rows::{label_of, stream_order};
 use crate::spans::Span;
 use crate::summaries::RecoveredSegment;
 use crate::tally::{Tally, slot_of};
 use crate::window_index::{
-    Bin, Bins, Cover, Covered, CoveredTenant, Halves, Names, PAGE_ITEMS, ROLLUPS, Stream, VERSION, halves, label_hash,
-    postings_pages,
+    Bin, Bins, Cover, Covered, CoveredLabel, CoveredTenant, Halves, Names, PAGE_ITEMS, ROLLUPS, Stream, VERSION,
+    halves, postings_pages,
 };
 
 /// The stored form of an index.
@@ -57,14 +58,14 @@ pub(crate) fn build(view: &View<'_>, window: Window, mut segments: &[RecoveredSe
     };
     repeats::narrow(&mut builder);
     let mut pages = Pages { encoder: Encoder::new().ok()?, stored: Vec::new(), labels: Vec::new() };
-    let Builder { mut cover, heads, tenants, .. } = builder;
+    let (Builder { cover, heads, tenants, .. }, mut finished) = (builder, Vec::new());
     for (at, (name, tenant)) in (0..).zip(tenants) {
-        cover.tenants.push(tenant.finish((at, name), &mut pages)?);
+        finished.push((name, tenant.finish(at, &mut pages)?));
     }
     pages.add_list(IndexPage::Heads, &heads, |head, out| put_bytes(out, head))?;
     pages.labels.sort_unstable();
     pages.labels.dedup();
-    Some(Built { cover: Some(cover.encode(&pages.labels)), pages: pages.stored })
+    Some(Built { cover: Some(cover.encode(&finished, &pages.labels)), pages: pages.stored })
 }
 
 fn has_many_streams(view: &View<'_>, segments: &[RecoveredSegment]) -> Option<bool> {
@@ -268,7 +269,7 @@ impl Tenant {
     }
 
     /// Numbers the streams in the order of extents, so that those of a service share pages, and those of a block are a range.
-    fn finish(mut self, (tenant, name): (u32, String), pages: &mut Pages) -> Option<CoveredTenant> {
+    fn finish(mut self, tenant: u32, pages: &mut Pages) -> Option<CoveredTenant> {
         let mut streams = Vec::from_iter(self.numbers.iter().map(|(labels, at)| (&labels[..], &self.streams[*at])));
         streams.sort_by_cached_key(|(labels, _)| stream_order(labels));
         let mut ranks = vec![0; streams.len()];
@@ -276,26 +277,35 @@ impl Tenant {
         self.sliced.iter_mut().for_each(|(_, sliced)| sliced.renumber(&ranks));
         pages.add(IndexPage::Slices(tenant), &codec::encode(VERSION, &self.sliced))?;
         let names = pages.add_streams(tenant, &streams)?;
-        let Rollups { omitted, sums } = Rollups::of(&streams, &names).unwrap_or_default();
+        let are_few = names.len() <= COVERED_LABELS_MAX;
+        let Rollups { kept, sums } = are_few.then(|| Rollups::of(&streams, &names)).flatten().unwrap_or_default();
+        let describe = |name: &String| {
+            let is_common =
+                streams.iter().all(|(labels, _)| label_of(labels, name).is_some_and(|it| !it.contains(&b'\n')));
+            CoveredLabel { name: name.clone(), is_common, is_omitted: !kept.contains(name.as_str()) }
+        };
+        let labels = are_few.then(|| names.keys().map(describe).collect());
         pages.add_streams(tenant | ROLLUPS, &Vec::from_iter(sums.iter().map(|(labels, sum)| (&labels[..], sum))))?;
         self.other_names.iter().for_each(|name| put_metadata(&mut self.bins.other_names, name, ""));
         self.bins.mean_line_bytes = self.lines_bytes / self.rows.max(1);
         pages.add(IndexPage::Bins(tenant), &codec::encode(VERSION, &self.bins))?;
         pages.add(IndexPage::Names(tenant), &codec::encode(VERSION, &names))?;
         let (stream_count, rollup_count) = (streams.len() as u32, sums.len() as u32);
-        Some(CoveredTenant { name, stream_count, rollup_count, omitted, shared: self.shared() })
+        Some(CoveredTenant { stream_count, rollup_count, labels, shared: self.shared() })
     }
 }
 
 /// Spreads the hashes of labels, each with the numbers of its streams, over `count` pages.
-fn encode_postings(mut postings: Vec<(u32, u32)>, count: u32) -> Vec<Vec<u8>> {
-    postings.sort_unstable();
-    postings.dedup();
+fn encode_postings(mut postings: Vec<(u32, &[u32])>, count: u32) -> Vec<Vec<u8>> {
+    postings.sort_unstable_by_key(|(hash, _)| *hash);
     let mut pages = vec![Vec::new(); count as usize];
     for same in postings.chunk_by(|one, other| one.0 == other.0) {
         let (page, mut gaps, mut last) = (&mut pages[(same[0].0 % count) as usize], Vec::new(), 0);
-        same.iter()
-            .for_each(|(_, stream)| put_u64(&mut gaps, u64::from(stream - std::mem::replace(&mut last, *stream))));
+        let mut streams = Vec::from_iter(same.iter().flat_map(|(_, streams)| *streams).copied());
+        streams.sort_unstable();
+        streams
+            .into_iter()
+            .for_each(|stream| put_u64(&mut gaps, u64::from(stream - std::mem::replace(&mut last, stream))));
         page.extend(same[0].0.to_le_bytes());
         put_bytes(page, &gaps);
     }
@@ -335,24 +345,33 @@ impl Growing {
 struct Pages {
     encoder: Encoder,
     stored: Vec<(IndexPage, Vec<u8>)>,
-    /// The hashes in their postings.
+    /// The hashes of their labels.
     labels: Vec<u32>,
 }
 
 impl Pages {
     /// Adds the postings and the lists of streams or rollups. Returns the names of their labels.
     fn add_streams(&mut self, owner: u32, streams: &[(&[u8], &Growing)]) -> Option<Names> {
-        let (mut postings, mut names) = (Vec::new(), Names::new());
-        for (number, (labels, stream)) in (0_u32..).zip(streams) {
-            for (name, value) in Labels::from_bytes(labels).ok()?.iter() {
-                postings.push((label_hash(name, value), number));
-                let (active, values) = names.entry(name.to_owned()).or_insert((0, Some(BTreeMap::new())));
+        // Most labels are shared by many streams.
+        let mut labels = HashMap::<_, (Halves, Vec<u32>), RandomState>::default();
+        for (number, (bytes, stream)) in (0_u32..).zip(streams) {
+            let input = &mut &**bytes;
+            while !input.is_empty() {
+                let (active, numbers) = labels.entry((take_bytes(input).ok()?, take_bytes(input).ok()?)).or_default();
                 *active |= stream.active;
-                values.iter_mut().for_each(|values| *values.entry(value.to_owned()).or_default() |= stream.active);
-                values.take_if(|values| values.len() > VALUES_MAX);
+                numbers.push(number);
             }
         }
-        self.labels.extend(postings.iter().map(|(hash, _)| hash));
+        let (mut postings, mut names) = (Vec::new(), Names::new());
+        for ((name, value), (own, numbers)) in &labels {
+            self.labels.push(hash_of(name, value));
+            postings.extend(prefix_hashes(name, value).chain([hash_of(name, value)]).map(|hash| (hash, &numbers[..])));
+            let (name, value) = (str::from_utf8(name).ok()?, str::from_utf8(value).ok()?);
+            let (active, values) = names.entry(name.to_owned()).or_insert((0, Some(BTreeMap::new())));
+            *active |= own;
+            values.iter_mut().for_each(|values| _ = values.insert(value.to_owned(), *own));
+            values.take_if(|values| values.len() > VALUES_MAX);
+        }
         for (at, page) in (0..).zip(encode_postings(postings, postings_pages(streams.len() as u32))) {
             self.add(IndexPage::Postings(owner, at), &page)?;
         }
@@ -388,3 +407,5 @@ const ROWS_MAX: u64 = u32::MAX as u64;
 const NAMES_MAX: usize = 1_024;
 /// Maximum listed values of a label. With more, a listing reads the streams.
 const VALUES_MAX: usize = 256;
+/// Maximum names of labels in a cover, which each query reads. A tenant with more has no rollups.
+const COVERED_LABELS_MAX: usize = 128;

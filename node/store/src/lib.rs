@@ -116,7 +116,7 @@ pub use recover::Recovered;
 pub use restore::{Packaged, RestoreError, Restored};
 pub use scan::{
     AcceptedSink, Compared, Hiding, Needed, News, NewsRequest, Page, Portion, ScanDetails, ScanOutcome, ScanRequest,
-    Scanned, StreamRequest, Suspects, Unread,
+    Scanned, StreamRequest, Suspects, TextRequest, Unread,
 };
 pub use seal::Priority;
 pub use settings::{Compression, FreeSpace, Settings};

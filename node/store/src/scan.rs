@@ -29,6 +29,7 @@ mod sieve;
 mod skip;
 mod sums;
 mod suspects;
+mod texts;
 mod totals;
 mod unsealed;
 
@@ -41,6 +42,7 @@ use logmesh_base::condition::Condition;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Counting, LineTest, LineText, Rows};
 use logmesh_base::segment::SegmentId;
+use logmesh_base::selection::Required;
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 use twox_hash::XxHash3_64;
@@ -58,7 +60,7 @@ use crate::scan::hidden::KnownHidden;
 pub use crate::scan::hidden::{Hiding, Needed};
 use crate::scan::in_order::{ALONE, ALONE_FOR_FEW, Pace, in_order};
 pub use crate::scan::list::StreamRequest;
-pub(crate) use crate::scan::list::{batches, label_texts, spans, spans_of_batches, streams};
+pub(crate) use crate::scan::list::{batches, spans, spans_of_batches, streams};
 use crate::scan::narrow::Narrower;
 pub(crate) use crate::scan::news::news;
 pub use crate::scan::news::{News, NewsRequest};
@@ -70,6 +72,8 @@ use crate::scan::read::Reader;
 use crate::scan::repeats::{Read, Repeats};
 use crate::scan::sums::{Summed, sum_up};
 pub use crate::scan::suspects::Suspects;
+pub use crate::scan::texts::TextRequest;
+pub(crate) use crate::scan::texts::label_texts;
 use crate::scan::unsealed::KnownKeys;
 
 /// What to scan for.
@@ -86,8 +90,8 @@ pub struct ScanRequest<'a> {
     pub only: Option<&'a BTreeMap<SegmentId, SeqSet>>,
     /// Returns whether to include a stream. The results are cached.
     pub matches: &'a (dyn Fn(&Labels) -> bool + Sync),
-    /// Names and values of labels that all matching streams have. They allow the scan to skip other streams.
-    pub required: &'a [(&'a str, &'a str)],
+    /// Labels that all matching streams have. They allow the scan to skip other streams.
+    pub required: &'a [Required],
     /// Only lines that pass all these tests are returned.
     pub tests: &'a [LineTest<'a>],
     /// The scan may leave out entries that do not meet this condition.

@@ -38,7 +38,8 @@ use crate::quarantine;
 use crate::recover::Recovered;
 use crate::scan::{
     AcceptedSink, Compared, News, NewsRequest, Page, Portion, ScanCaches, ScanOutcome, ScanRequest, Scanned, Select,
-    StreamRequest, Unread, batches, compared, news, portions, scan, scan_accepted, spans, spans_of_batches, streams,
+    StreamRequest, TextRequest, Unread, batches, compared, news, portions, scan, scan_accepted, spans,
+    spans_of_batches, streams,
 };
 use crate::seal::{Priority, seal};
 use crate::settings::{SETTING_BYTES_MAX, Settings};
@@ -252,17 +253,16 @@ impl Store {
         scan_accepted(&self.scan_view(), &self.inner.scan_caches, request, wanted, sink)
     }
 
-    /// Passes the values of the label `name`, or else the names of all labels, to `sink`, as far as window indexes list them.
+    /// Passes the names or values of labels to `sink`, as far as window indexes list them.
     /// Includes those of all segments of these indexes, which other nodes of a query would list in any case.
     /// Returns the other segments, whose streams the caller must list.
     pub fn label_texts(
         &self,
-        request: StreamRequest<'_>,
-        name: Option<&str>,
+        request: TextRequest<'_>,
         segments: &[SegmentId],
         sink: &mut dyn FnMut(&str),
     ) -> Vec<SegmentId> {
-        crate::scan::label_texts(&self.scan_view(), (request, name), segments, sink)
+        crate::scan::label_texts(&self.scan_view(), request, segments, sink)
     }
 
     /// Passes the requested streams of `segments` to `sink`, each once. In the outcome, only `damaged` and `unreadable` are

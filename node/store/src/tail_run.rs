@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use logmesh_base::batch::Batch;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::record::ChunkError;
+use logmesh_base::selection::Required;
 use logmesh_base::varint::take_bytes;
 
 use crate::block::BlockRows;
@@ -78,12 +79,9 @@ impl TenantRun {
 
     /// Returns the canonical labels and the rows of the streams that have the `required` labels, and possibly of others.
     /// Each has at least one row.
-    pub(crate) fn candidates(
-        &self,
-        required: &[(&str, &str)],
-    ) -> impl Iterator<Item = (&[u8], Range<usize>)> + use<'_> {
+    pub(crate) fn candidates(&self, required: &[Required]) -> impl Iterator<Item = (&[u8], Range<usize>)> + use<'_> {
         let count = self.streams.len() as u32;
-        let uses_index = !required.is_empty() && count >= INDEXED_STREAMS_MIN;
+        let uses_index = required.iter().any(|label| !label.is_prefix) && count >= INDEXED_STREAMS_MIN;
         let found = uses_index.then(|| self.index.get_or_init(|| self.build_index()).find(required.iter())).flatten();
         let all = if found.is_some() { 0..0 } else { 0..count };
         all.chain(found.into_iter().flatten()).map(|at| self.stream(at as usize)).filter(|(_, rows)| !rows.is_empty())

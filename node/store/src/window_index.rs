@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use logmesh_base::codec;
 use logmesh_base::segment::{ExtentId, SegmentId, Window};
+use logmesh_base::selection::{Known, Required};
 use logmesh_base::time::TimeRange;
 use logmesh_base::varint::{put_bytes, take_bytes};
 use rocksdb::DBPinnableSlice;
@@ -24,6 +25,7 @@ use crate::error::ReadError;
 use crate::header::take_array;
 use crate::id_stripes::Stripes;
 use crate::keys::{Family, IndexPage, cover_key, index_key};
+use crate::label_index::hashes_for;
 use crate::partial::Sliced;
 use crate::tally::{HALF_MINUTE, slot_of, times_of};
 
@@ -32,7 +34,8 @@ pub(crate) struct WindowIndex<'a> {
     view: &'a View<'a>,
     pub(crate) window: Window,
     pub(crate) cover: Cover,
-    /// The index in [`Cover::tenants`], which is beyond them if the tenant has no streams.
+    pub(crate) own: CoveredTenant,
+    /// The number of the tenant, which is beyond all if it has no streams.
     tenant: u32,
     /// The number in the keys of the postings and lists: that of the tenant, with or without [`ROLLUPS`].
     owner: u32,
@@ -49,19 +52,28 @@ pub(crate) struct Cover {
     pub(crate) segments: Vec<SegmentId>,
     /// All extents of these segments, in order.
     pub(crate) extents: Vec<Covered>,
-    pub(crate) tenants: Vec<CoveredTenant>,
 }
 
 /// A tenant of a [`Cover`].
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub(crate) struct CoveredTenant {
-    pub(crate) name: String,
     pub(crate) stream_count: u32,
-    /// A rollup is the sum of the streams that differ only in the `omitted` labels.
+    /// A rollup is the sum of the streams that differ only in omitted labels.
     pub(crate) rollup_count: u32,
-    pub(crate) omitted: Vec<String>,
+    /// `None` if the streams have too many names.
+    pub(crate) labels: Option<Vec<CoveredLabel>>,
     /// The union of [`Stream::shared`].
     pub(crate) shared: Halves,
+}
+
+/// A name of the labels of a tenant.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CoveredLabel {
+    pub(crate) name: String,
+    /// Whether all streams have it, with a value of a single line.
+    pub(crate) is_common: bool,
+    /// Whether the rollups lack it.
+    pub(crate) is_omitted: bool,
 }
 
 /// An extent of a [`Cover`].
@@ -134,10 +146,26 @@ impl View<'_> {
         let value = self.may_have_index(window).then(|| self.value(Family::Settings, &cover_key(window)))?.ok()??;
         let mut rest = value.strip_prefix(&[SETTING_VERSION])?;
         let cover: Cover = codec::decode_large(VERSION, take_bytes(&mut rest).ok()?).ok()?;
-        let at = cover.tenants.iter().take_while(|other| other.name != tenant).count();
-        let (stream_count, start) = (cover.tenants.get(at).map_or(0, |it| it.stream_count), value.len() - rest.len());
-        let (tenant, filter) = (at as u32, (value, start));
-        Some(WindowIndex { view: self, window, cover, tenant, owner: tenant, stream_count, filter })
+        let (mut tenants, mut own, mut at) = (take_bytes(&mut rest).ok()?, CoveredTenant::default(), 0);
+        while !tenants.is_empty() {
+            let (name, stored) = (take_bytes(&mut tenants).ok()?, take_bytes(&mut tenants).ok()?);
+            if name == tenant.as_bytes() {
+                own = codec::decode_large(VERSION, stored).ok()?;
+                break;
+            }
+            at += 1;
+        }
+        let (stream_count, start) = (own.stream_count, value.len() - rest.len());
+        Some(WindowIndex {
+            view: self,
+            window,
+            cover,
+            own,
+            tenant: at,
+            owner: at,
+            stream_count,
+            filter: (value, start),
+        })
     }
 }
 
@@ -148,46 +176,56 @@ impl WindowIndex<'_> {
         is_needed: impl Fn(&str) -> bool,
         read: impl FnOnce(&Self) -> T,
     ) -> Option<T> {
-        let own = self.cover.tenants.get(self.tenant as usize)?;
-        let count = Some(own.rollup_count).filter(|count| *count > 0 && !own.omitted.iter().any(|it| is_needed(it)))?;
+        let lacks_any = self.own.labels.as_ref()?.iter().any(|label| label.is_omitted && is_needed(&label.name));
+        let count = Some(self.own.rollup_count).filter(|count| *count > 0 && !lacks_any)?;
         (self.owner, self.stream_count) = (self.tenant | ROLLUPS, count);
         let result = read(self);
-        (self.owner, self.stream_count) = (self.tenant, own.stream_count);
+        (self.owner, self.stream_count) = (self.tenant, self.own.stream_count);
         Some(result)
     }
 
     /// Returns the times at which several blocks may have the same entry of the tenant.
     pub(crate) fn shared(&self) -> Halves {
-        self.cover.tenants.get(self.tenant as usize).map_or(0, |own| own.shared)
+        self.own.shared
     }
 
     /// Returns the numbers of all streams that have the `required` labels, and possibly of others, in ascending order.
-    pub(crate) fn candidates(&self, required: &[(&str, &str)]) -> Option<Vec<u32>> {
-        let filter = &self.filter.0[self.filter.1..];
-        let lacks = |(name, value): &(&str, &str)| {
-            filter_bits(label_hash(name, value), filter.len()).any(|(byte, bit)| filter[byte] & bit == 0)
-        };
-        let mut found = (self.stream_count == 0 || required.iter().any(lacks)).then(Vec::new);
-        for (name, value) in required {
+    pub(crate) fn candidates(&self, required: &[Required]) -> Option<Vec<u32>> {
+        let (filter, mut each) = (&self.filter.0[self.filter.1..], Vec::new());
+        let passes = |hash: u32| filter_bits(hash, filter.len()).all(|(byte, bit)| filter[byte] & bit != 0);
+        for (label, mut hashes) in required.iter().filter_map(|label| Some((label, hashes_for(label)?))) {
+            hashes.retain(|hash| label.is_prefix || passes(*hash));
+            each.push(hashes);
+        }
+        let mut found = (self.stream_count == 0 || each.iter().any(Vec::is_empty)).then(Vec::new);
+        for hashes in each {
             if found.as_ref().is_some_and(|found| found.len() <= 1) {
                 break;
             }
-            let mut streams = self.with_label(label_hash(name, value))?;
+            let mut streams = self.with_any(hashes)?;
             streams.retain(|stream| found.as_ref().is_none_or(|found| found.binary_search(stream).is_ok()));
             found = Some(streams);
         }
         Some(found.unwrap_or_else(|| (0..self.stream_count).collect()))
     }
 
-    fn with_label(&self, hash: u32) -> Option<Vec<u32>> {
-        let page = self.page(IndexPage::Postings(self.owner, hash % postings_pages(self.stream_count)))?;
-        let (input, mut streams) = (&mut &page[..], Vec::new());
-        while !input.is_empty() && streams.is_empty() {
-            let (other, mut gaps) = (u32::from_le_bytes(*take_array(input).ok()?), take_bytes(input).ok()?);
-            while other == hash && !gaps.is_empty() {
-                streams.push(take_u32(&mut gaps).ok()?.checked_add(streams.last().copied().unwrap_or(0))?);
+    fn with_any(&self, mut hashes: Vec<u32>) -> Option<Vec<u32>> {
+        let (pages, mut streams) = (postings_pages(self.stream_count), Vec::new());
+        hashes.sort_unstable_by_key(|hash| hash % pages);
+        for same in hashes.chunk_by(|one, other| one % pages == other % pages) {
+            let page = self.page(IndexPage::Postings(self.owner, same[0] % pages))?;
+            let input = &mut &page[..];
+            while !input.is_empty() {
+                let (is_wanted, mut stream) = (same.contains(&u32::from_le_bytes(*take_array(input).ok()?)), 0_u32);
+                let mut gaps = take_bytes(input).ok()?;
+                while is_wanted && !gaps.is_empty() {
+                    stream = stream.checked_add(take_u32(&mut gaps).ok()?)?;
+                    streams.push(stream);
+                }
             }
         }
+        streams.sort_unstable();
+        streams.dedup();
         Some(streams)
     }
 
@@ -297,14 +335,20 @@ impl WindowIndex<'_> {
 }
 
 impl Cover {
-    /// Returns the stored form. It ends with a Bloom filter of these results of [`label_hash`], so that a window without a label
+    /// Returns the stored form. It ends with a Bloom filter of these hashes of labels, so that a window without a label
     /// costs no further read.
-    pub(crate) fn encode(&self, labels: &[u32]) -> Vec<u8> {
+    pub(crate) fn encode(&self, tenants: &[(String, CoveredTenant)], labels: &[u32]) -> Vec<u8> {
         let (mut out, mut filter) = (vec![SETTING_VERSION], vec![0; (labels.len() + 1).min(FILTER_BYTES_MAX)]);
         for hash in labels {
             filter_bits(*hash, filter.len()).for_each(|(byte, bit)| filter[byte] |= bit);
         }
         put_bytes(&mut out, &codec::encode(VERSION, self));
+        let mut list = Vec::new();
+        for (name, tenant) in tenants {
+            put_bytes(&mut list, name.as_bytes());
+            put_bytes(&mut list, &codec::encode(VERSION, tenant));
+        }
+        put_bytes(&mut out, &list);
         [out, filter].concat()
     }
 
@@ -314,6 +358,21 @@ impl Cover {
 
     pub(crate) fn id(&self, extent: &Covered) -> ExtentId {
         ExtentId { segment: self.segments[extent.segment as usize], from: extent.from, to: extent.to }
+    }
+}
+
+impl CoveredTenant {
+    /// Returns the knowledge about a label in all its streams.
+    pub(crate) fn known(&self, name: &str) -> Known<'static> {
+        match self.label(name) {
+            Some(label) if label.is_common => Known::Present,
+            None if self.labels.is_some() => Known::Value(""),
+            Some(_) | None => Known::Nothing,
+        }
+    }
+
+    pub(crate) fn label(&self, name: &str) -> Option<&CoveredLabel> {
+        self.labels.iter().flatten().find(|label| label.name == name)
     }
 }
 
@@ -363,11 +422,6 @@ pub(crate) fn take_counts(mut item: &[u8], counts: &mut Vec<(u32, u32)>) -> Opti
     Some(())
 }
 
-/// Returns the key of a label in the postings.
-pub(crate) fn label_hash(name: &str, value: &str) -> u32 {
-    XxHash3_64::oneshot_with_seed(XxHash3_64::oneshot(name.as_bytes()), value.as_bytes()) as u32
-}
-
 /// Returns the bits of a label in a filter of `len` bytes. With a byte for each label, 2 % of the others pass.
 fn filter_bits(hash: u32, len: usize) -> impl Iterator<Item = (usize, u8)> {
     let hashes = (0..5).map(move |seed| XxHash3_64::oneshot_with_seed(seed, &hash.to_le_bytes()));
@@ -387,7 +441,7 @@ thread_local! {
 /// Added to the number of a tenant in the keys of its rollups.
 pub(crate) const ROLLUPS: u32 = 1 << 31;
 /// Readers ignore an index of another version, and the store builds it again.
-pub(crate) const VERSION: u8 = 3;
+pub(crate) const VERSION: u8 = 4;
 /// Maximum size of the filter of labels. Those of a month should fit into the cache of RocksDB.
 const FILTER_BYTES_MAX: usize = 12 << 10;
 /// Number of extents from which a stripe of ids is read faster than a page of each.
@@ -397,3 +451,5 @@ pub(crate) const PAGE_ITEMS: u32 = 64;
 /// Maximum size of a decompressed page.
 const PAGE_BYTES_MAX: usize = 64 << 20;
 const LAST_HALF: i64 = Window::LENGTH.as_nanos() as i64 / HALF_MINUTE - 1;
+/// A whole window.
+pub(crate) const ALL_HALVES: Halves = (2 << LAST_HALF) - 1;

@@ -17,6 +17,7 @@ pub mod pace;
 pub mod record;
 pub mod rows;
 pub mod segment;
+pub mod selection;
 pub mod seq_set;
 pub mod time;
 pub mod varint;

@@ -1,6 +1,7 @@
 //! Derives conditions from regular expressions.
 
 use logmesh_base::condition::Condition;
+use logmesh_base::selection::Required;
 use logmesh_template::regexes::{Literals, translate_regex};
 use regex_syntax::hir::{Class, Hir, HirKind};
 
@@ -15,6 +16,40 @@ pub(super) fn literals(regex: &str) -> Condition {
 pub(super) fn values(regex: &str) -> Option<Demand> {
     let hir = parse(regex).filter(|hir| hir.properties().minimum_len().is_some_and(|len| len > 0))?;
     Some(language(&hir).map_or_else(|| Demand::Contains(contained(&hir)), Demand::OneOf))
+}
+
+/// Returns the values, or else their beginnings, of a label that an expression matches as a whole.
+pub(crate) fn required(name: &str, regex: &str) -> Option<Required> {
+    let (texts, is_whole) = beginnings(&parse(regex)?)?;
+    texts
+        .iter()
+        .all(|text| !text.is_empty())
+        .then(|| Required { is_prefix: !is_whole, ..Required::one_of(name, texts) })
+}
+
+/// Returns texts with one of which each match begins, and whether they are whole matches.
+fn beginnings(hir: &Hir) -> Option<(Vec<String>, bool)> {
+    match hir.kind() {
+        HirKind::Capture(capture) => beginnings(&capture.sub),
+        HirKind::Concat(parts) => {
+            let mut starts = vec![String::new()];
+            let is_whole = parts.iter().all(|part| {
+                beginnings(part).filter(|(ends, _)| fits(&starts, ends)).is_some_and(|(ends, is_whole)| {
+                    starts = joined(std::mem::take(&mut starts), &ends);
+                    is_whole
+                })
+            });
+            Some((starts, is_whole))
+        }
+        HirKind::Alternation(branches) => {
+            branches.iter().try_fold((Vec::new(), true), |(mut all, are_whole), branch| {
+                let (texts, is_whole) = beginnings(branch)?;
+                all.extend(texts);
+                (all.len() <= VALUES_MAX).then_some((all, are_whole && is_whole))
+            })
+        }
+        _ => language(hir).zip(Some(true)),
+    }
 }
 
 fn parse(regex: &str) -> Option<Hir> {
@@ -51,8 +86,7 @@ fn language(hir: &Hir) -> Option<Vec<String>> {
         HirKind::Class(Class::Bytes(_)) | HirKind::Repetition(_) => return None,
         HirKind::Capture(capture) => language(&capture.sub)?,
         HirKind::Concat(parts) => parts.iter().try_fold(vec![String::new()], |starts, part| {
-            let ends = language(part).filter(|ends| fits(&starts, ends))?;
-            Some(starts.iter().flat_map(|start| ends.iter().map(move |end| format!("{start}{end}"))).collect())
+            language(part).filter(|ends| fits(&starts, ends)).map(|ends| joined(starts, &ends))
         })?,
         HirKind::Alternation(branches) => branches.iter().try_fold(Vec::new(), |mut all, branch| {
             all.extend(language(branch)?);
@@ -62,6 +96,14 @@ fn language(hir: &Hir) -> Option<Vec<String>> {
     texts.sort_unstable();
     texts.dedup();
     Some(texts)
+}
+
+fn joined(mut starts: Vec<String>, ends: &[String]) -> Vec<String> {
+    if let [only] = ends {
+        starts.iter_mut().for_each(|start| start.push_str(only));
+        return starts;
+    }
+    starts.iter().flat_map(|start| ends.iter().map(move |end| [start.as_str(), end].concat())).collect()
 }
 
 /// Whether all combinations of these starts and ends are within the limits.

@@ -33,7 +33,7 @@ impl Indexed {
     fn of(store: &Store, windows: &[Window], range: TimeRange, scope: &Scope, selector: &str) -> Option<Self> {
         let (tenants, selector) = (&scope.tenants, parse_selector(selector).ok()?);
         let readable = scope.selector.as_deref().map(parse_selector).transpose().ok()?;
-        let required = &Tagger::new(tenants.first()?, tenants).stored(&selector.required());
+        let required = &Tagger::new(tenants.first()?, tenants).stored(selector.required());
         let requests = Vec::from_iter(tenants.iter().map(|tenant| StreamRequest { tenant, range, required }));
         let hash = |tagged: &Labels| selector.matches(tagged).then(|| Repeated::hash_of_stream(tagged));
         let select = |tenant: &str, labels: &Labels| {

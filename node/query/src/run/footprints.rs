@@ -60,7 +60,7 @@ impl Run<'_> {
             let tagger = Tagger::new(tenant, self.tenants);
             let hash = |tagged: &Labels| selector.matches(tagged).then(|| Repeated::hash_of_stream(tagged));
             let news = self.store.news(NewsRequest {
-                streams: StreamRequest { tenant, range: query.range, required: &tagger.stored(&selector.required()) },
+                streams: StreamRequest { tenant, range: query.range, required: &tagger.stored(selector.required()) },
                 select: &|labels| {
                     let hash = tagger.with(labels, hash).filter(|_| self.may_read(labels));
                     met.lock().add(labels, hash.is_some());

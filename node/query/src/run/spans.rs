@@ -20,7 +20,7 @@ impl Run<'_> {
             }
             let tagger = Tagger::new(tenant, self.tenants);
             let hash = |tagged: &Labels| selector.matches(tagged).then(|| Repeated::hash_of_stream(tagged));
-            let request = StreamRequest { tenant, range, required: &tagger.stored(&selector.required()) };
+            let request = StreamRequest { tenant, range, required: &tagger.stored(selector.required()) };
             for (labels, (first, last)) in self.store.spans(request, segment).map_err(unreadable)? {
                 let stream = tagger.with(&labels, hash).filter(|_| self.may_read(&labels));
                 spans.extend(stream.map(|stream| Span { stream, first, last }));

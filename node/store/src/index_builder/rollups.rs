@@ -12,17 +12,17 @@ use crate::window_index::{Names, take_counts};
 
 /// The rollups of a tenant.
 #[derive(Default)]
-pub(super) struct Rollups {
-    /// The names of the labels that they lack.
-    pub(super) omitted: Vec<String>,
+pub(super) struct Rollups<'a> {
+    /// The names of their labels.
+    pub(super) kept: BTreeSet<&'a str>,
     /// By their canonical labels.
     pub(super) sums: Vec<(Vec<u8>, Growing)>,
 }
 
-impl Rollups {
-    /// Returns `None` if the streams have too many names.
-    pub(super) fn of(streams: &[(&[u8], &Growing)], names: &Names) -> Option<Self> {
-        let kept = (names.len() <= NAMES_MAX).then(|| kept_names(streams, names))?;
+impl<'a> Rollups<'a> {
+    /// Returns `None` if a sum exceeds 32 bits.
+    pub(super) fn of(streams: &[(&[u8], &Growing)], names: &'a Names) -> Option<Self> {
+        let kept = kept_names(streams, names);
         let mut groups = BTreeMap::<Vec<u8>, Vec<&Growing>>::new();
         for (labels, stream) in streams {
             let mut rest = Vec::new();
@@ -31,7 +31,7 @@ impl Rollups {
             groups.entry(rest).or_default().push(stream);
         }
         let sums = groups.into_iter().map(|(labels, streams)| Some((labels, sum(&streams)?))).collect::<Option<_>>()?;
-        Some(Self { omitted: names.keys().filter(|name| !kept.contains(name.as_str())).cloned().collect(), sums })
+        Some(Self { kept, sums })
     }
 }
 
@@ -73,5 +73,3 @@ fn sum(streams: &[&Growing]) -> Option<Growing> {
 
 /// Minimum streams for each rollup, on average.
 const STREAMS_PER_ROLLUP: usize = 8;
-/// Maximum names of a tenant with rollups, because each query reads the omitted ones.
-const NAMES_MAX: usize = 128;

@@ -86,7 +86,8 @@ impl Planner<'_> {
         details: &mut ScanDetails,
     ) -> Result<Option<Arc<Hidden>>, ReadError> {
         let Some(all) = self.request.hiding else { return Ok(None) };
-        let (header, unerased) = (&listed.filed.header, self.unerased(all, &listed.filed.header.id.segment));
+        let (header, unerased) =
+            (&listed.filed.header, self.unerased.of(self.view, all, &listed.filed.header.id.segment));
         let (hiding, entry) = (unerased.as_deref().unwrap_or(all), &header.blocks[at]);
         let (first, last) = (Timestamp::from_nanos(entry.first), Timestamp::from_nanos(entry.last));
         let Some(version) = hiding.version(first, last) else { return Ok(None) };
@@ -112,15 +113,26 @@ impl Planner<'_> {
 
     /// Returns whether the extents of a segment may have deleted records from `first` to `last`.
     pub(super) fn may_hide(&self, segment: &SegmentId, first: Timestamp, last: Timestamp) -> bool {
-        let covers = |all| self.unerased(all, segment).as_deref().unwrap_or(all).version(first, last).is_some();
-        self.request.hiding.is_some_and(covers)
+        self.request.hiding.is_some_and(|all| self.unerased.covers(self.view, all, segment, (first, last)))
+    }
+}
+
+impl Unerased {
+    /// Returns whether the extents of a segment may still have records of these deletions in these times.
+    pub(super) fn covers(
+        &self,
+        view: &View<'_>,
+        all: &dyn Hiding,
+        segment: &SegmentId,
+        (first, last): (Timestamp, Timestamp),
+    ) -> bool {
+        self.of(view, all, segment).as_deref().unwrap_or(all).version(first, last).is_some()
     }
 
     /// Returns the deletions whose records the extents of a segment may have, or `None` for all.
-    fn unerased(&self, all: &dyn Hiding, segment: &SegmentId) -> Option<Arc<dyn Hiding>> {
-        let key = (*self.unerased.keys.lock().entry(*segment).or_insert_with(|| self.view.checked_for(segment)))?;
-        let mut by_key = self.unerased.by_key.lock();
-        Some(by_key.entry(key).or_insert_with(|| all.without(&self.view.db.erasures_of(key))).clone())
+    fn of(&self, view: &View<'_>, all: &dyn Hiding, segment: &SegmentId) -> Option<Arc<dyn Hiding>> {
+        let key = (*self.keys.lock().entry(*segment).or_insert_with(|| view.checked_for(segment)))?;
+        Some(self.by_key.lock().entry(key).or_insert_with(|| all.without(&view.db.erasures_of(key))).clone())
     }
 }
 

@@ -1,13 +1,14 @@
 //! Lists streams, and tells when they have records, without reading sealed lines.
 
+use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeSet, HashMap};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use logmesh_base::record::Labels;
 use logmesh_base::segment::SegmentId;
+use logmesh_base::selection::Required;
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 
@@ -28,8 +29,8 @@ pub struct StreamRequest<'a> {
     pub tenant: &'a str,
     /// The time range in which they may have records.
     pub range: TimeRange,
-    /// Names and values of labels. Streams that lack one of them may be left out.
-    pub required: &'a [(&'a str, &'a str)],
+    /// Streams that lack one of these labels may be left out.
+    pub required: &'a [Required],
 }
 
 /// Passes the requested streams of `segments` to `sink`, each once.
@@ -61,39 +62,18 @@ pub(crate) fn streams(
     listing.findings.finish()
 }
 
-/// Passes the values of the label `name`, or else the names of all labels, to `sink`, as far as window indexes list them.
-/// Returns the other segments. An index also lists the segments that other nodes read, unless their class may have expired.
-pub(crate) fn label_texts(
-    view: &View<'_>,
-    (request, name): (StreamRequest<'_>, Option<&str>),
-    segments: &[SegmentId],
-    sink: &mut dyn FnMut(&str),
-) -> Vec<SegmentId> {
-    beyond_indexes(view, request, segments, |index, same| {
-        let classes = |segments: &[SegmentId]| BTreeSet::from_iter(segments.iter().map(|segment| segment.class()));
-        classes(&index.cover.segments).is_subset(&classes(same)).then_some(())?;
-        let (mut names, within) = (index.names()?, index.within(&request.range));
-        let texts = match name.map(|name| names.remove(name)) {
-            None => names.into_iter().map(|(name, (active, _))| (name, active)).collect(),
-            Some(Some((_, values))) => values?,
-            Some(None) => return Some(()),
-        };
-        texts.iter().filter(|(_, active)| *active & within != 0).for_each(|(text, _)| sink(text));
-        Some(())
-    })
-}
-
 /// Passes the index of each window to `answer`, with the sorted segments of the window. Returns the segments in the time
 /// range for which no index has answered.
-fn beyond_indexes(
+pub(super) fn beyond_indexes(
     view: &View<'_>,
     request: StreamRequest<'_>,
     segments: &[SegmentId],
-    mut answer: impl FnMut(&WindowIndex<'_>, &[SegmentId]) -> Option<()>,
+    mut answer: impl FnMut(&mut WindowIndex<'_>, &[SegmentId]) -> Option<()>,
 ) -> Vec<SegmentId> {
     let mut rest = Vec::new();
     for same in ordered(segments, &request.range, false).chunk_by(|one, other| one.window == other.window) {
-        let index = view.window_index(same[0].window, request.tenant).filter(|index| answer(index, same).is_some());
+        let mut index = view.window_index(same[0].window, request.tenant);
+        index.take_if(|index| answer(index, same).is_none());
         rest.extend(same.iter().filter(|segment| !index.as_ref().is_some_and(|index| index.cover.has(segment))));
     }
     rest

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use logmesh_base::condition::Condition;
 use logmesh_base::format::DiskFormat;
+use logmesh_base::selection::Required;
 use logmesh_base::seq_set::SeqSet;
 
 use super::erasure::erase;
@@ -68,7 +69,7 @@ fn a_stream_is_read_from_slices_or_else_from_the_header() {
         for app in (0..200).map(|stream| format!("app-{stream}")) {
             let (found, outcome) = world.scan(&ScanRequest {
                 matches: &|labels| labels.value("app") == Some(&app),
-                required: &[("app", &app)],
+                required: &[Required::one_of("app", [&app])],
                 only: Some(&[(segment(0), SeqSet::from_range(0..5))].into()),
                 ..ScanRequest::new("default", ALWAYS, &[segment(0)])
             });

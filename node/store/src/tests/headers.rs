@@ -8,6 +8,7 @@ use logmesh_base::format::DiskFormat;
 use logmesh_base::record::{DETECTED_LEVEL, Labels, metadata_pairs};
 use logmesh_base::rows::{Counting, LineText};
 use logmesh_base::segment::ExtentId;
+use logmesh_base::selection::Required;
 use logmesh_base::time::Timestamp;
 
 use super::one_field::OneField;
@@ -186,7 +187,7 @@ fn only_streams_with_the_required_labels_are_tested() {
         tested.fetch_add(1, Ordering::Relaxed);
         labels.value("app") == Some("app-42")
     };
-    let required = &[("zone", "a"), ("app", "app-42")];
+    let required = &[Required::one_of("zone", ["a"]), Required::one_of("app", ["App-42", "none"])];
     let (pieces, _) = world.scan(&ScanRequest { matches, required, ..ScanRequest::new("default", ALWAYS, &segments) });
     assert_eq!((pieces.len(), tested.into_inner()), (1, 1));
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use logmesh_base::segment::ExtentId;
+use logmesh_base::selection::Required;
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 
@@ -111,7 +112,8 @@ fn required_labels_find_their_streams_in_the_tail_and_in_extents() {
             world.store.seal(&segment(0), 0..1).unwrap();
         }
         for wanted in (0..6).map(labels) {
-            let (required, segments) = (&Vec::from_iter(wanted.iter()), [segment(0)]);
+            let (required, segments) =
+                (&Vec::from_iter(wanted.iter().map(|(name, value)| Required::one_of(name, [value]))), [segment(0)]);
             let all =
                 ScanRequest { matches: &|labels| *labels == wanted, ..ScanRequest::new("default", ALWAYS, &segments) };
             let found = |request: &ScanRequest<'_>| Vec::from_iter(world.scan(request).0.iter().flat_map(texts));

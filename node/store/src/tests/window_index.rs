@@ -9,6 +9,7 @@ use logmesh_base::format::DiskFormat;
 use logmesh_base::record::{DETECTED_LEVEL, Labels};
 use logmesh_base::rows::{Counting, LineText};
 use logmesh_base::segment::{Class, ExtentId, SegmentId};
+use logmesh_base::selection::{Known, Required};
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 use parking_lot::Mutex;
@@ -23,7 +24,7 @@ use crate::directory::{DAMAGED, mark};
 use crate::keys::{Family, IndexPage, cover_key, extent_key, index_bounds, index_key};
 use crate::pieces::StoredPart;
 use crate::window_index::ROLLUPS;
-use crate::{Hiding, NewsRequest, Precision, Reads, ScanRequest, Settings, StreamRequest};
+use crate::{Hiding, NewsRequest, Precision, Reads, ScanRequest, Settings, StreamRequest, TextRequest};
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
@@ -82,8 +83,11 @@ fn counts_listings_and_searches_need_no_other_headers() {
     assert_eq!(ALL.streams(&world).len(), 200);
     let (segments, mut names) = (ALL.segments(), Vec::new());
     let request = StreamRequest { tenant: "default", range: ALWAYS, required: &[] };
-    assert_eq!(world.store.label_texts(request, None, &segments[1..], &mut |name| names.push(name.to_owned())), []);
+    let request = TextRequest { streams: request, name: None, decide: &|_| Some(true), hiding: None };
+    assert_eq!(world.store.label_texts(request, &segments[1..], &mut |name| names.push(name.to_owned())), []);
     assert_eq!(names, ["app", "zone"]);
+    let pending = TextRequest { hiding: Some(&Ending(b'a')), ..request };
+    assert_eq!(world.store.label_texts(pending, &segments, &mut |name| panic!("{name}")), segments);
     assert_eq!(world.store.batches(&segments, &ALWAYS).unwrap()[0], SeqSet::from_range(0..2));
     let latest = ScanRequest { newest_first: true, ..ScanRequest::new("default", ALWAYS, &segments) };
     assert_eq!(world.store.scan(&latest, &mut |_| ControlFlow::Break(())).unwrap().damaged.len(), 1, "one segment");
@@ -92,6 +96,19 @@ fn counts_listings_and_searches_need_no_other_headers() {
         world.scan(&ScanRequest { condition: Some(&id), ..ScanRequest::new("default", ALWAYS, &segments) });
     assert_eq!(found.iter().flat_map(texts).filter(|line| line.contains(&id_of(199))).count(), 3);
     assert_eq!(outcome.damaged, []);
+}
+
+#[test]
+fn postings_find_several_values_in_any_case_and_beginnings() {
+    let (world, _) = filled(world());
+    let view = world.store.db().view();
+    let index = view.window_index(segment(0).window, "default").unwrap();
+    for (texts, is_prefix, count) in
+        [(&["APP-7", "app-8", "x"][..], false, 2), (&["App-12"], true, 11), (&["ap"], true, 200)]
+    {
+        assert_eq!(index.candidates(&[Required { is_prefix, ..Required::one_of("app", texts) }]).unwrap().len(), count);
+    }
+    assert_eq!(["app", "pod"].map(|name| index.own.known(name)), [Known::Present, Known::Value("")]);
 }
 
 #[test]
@@ -271,7 +288,12 @@ impl Question {
         let app = self.stream.map(|stream| format!("app-{stream}"));
         ask(ScanRequest {
             matches: &|labels| app.is_none() || labels.value("app") == app.as_deref(),
-            required: &Vec::from_iter(app.iter().flat_map(|app| [("zone", "a"), ("app", app)])),
+            required: &Vec::from_iter(app.iter().flat_map(|app| {
+                [
+                    Required::one_of("zone", ["a"]),
+                    Required { is_prefix: self.with_bytes, ..Required::one_of("app", [app, "App-11"]) },
+                ]
+            })),
             needs_label: &|name| name == "zone" || self.by_app || app.is_some(),
             only: Some(&[(segment(self.without.1), SeqSet::from_range(1..99))].into()),
             hiding: self.is_hiding.then_some(&Ending(b'a') as &dyn Hiding),
@@ -345,8 +367,9 @@ impl Question {
             let (request, mut apps) = (StreamRequest { tenant, range, required }, BTreeSet::new());
             let mut rest = segments.to_vec();
             if required.is_empty() && self.by_level && segments == ALL.segments() {
-                rest =
-                    world.store.label_texts(request, Some("app"), segments, &mut |app| _ = apps.insert(app.to_owned()));
+                let request =
+                    TextRequest { streams: request, name: Some("app"), decide: &|_| Some(true), hiding: None };
+                rest = world.store.label_texts(request, segments, &mut |app| _ = apps.insert(app.to_owned()));
             }
             let add =
                 &mut |labels: &Labels| apps.extend(labels.value("app").filter(|_| matches(labels)).map(str::to_owned));

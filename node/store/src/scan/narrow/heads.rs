@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::OnceLock;
 
 use logmesh_base::condition::Condition;
+use logmesh_base::selection::Required;
 
 use super::FEW_PARTS;
 use crate::id_stripes::StripeReader;
@@ -14,10 +16,9 @@ use crate::scan::in_order::{Pace, in_order};
 use crate::scan::outcome::Findings;
 use crate::scan::plan::Planner;
 use crate::scan::skip::Verdict;
-use crate::sort_rows::label_of;
-use crate::window_index::{Names, STRIPED_EXTENTS_MIN, WindowIndex};
+use crate::window_index::{STRIPED_EXTENTS_MIN, WindowIndex};
 
-/// Names and values of labels, each with the ascending numbers of the streams that have it in any case.
+/// Names and values of labels, each with the ascending numbers of the streams that may have it in any case.
 type Labelled<'a> = BTreeMap<(&'a str, &'a str), Vec<u32>>;
 
 /// Asks the indexes if the scan searches for an id, or filters by a label of few streams. Other conditions rule out too little.
@@ -30,9 +31,16 @@ pub(super) fn rule_out(
     let (Planner { view, request, skipper, .. }, cover, mut labelled) = (planner, &index.cover, Labelled::new());
     let is_asked = |at: &u32| needed[*at as usize] && (skipper.has_id() || sliced.contains_key(&(*at as usize)));
     let (numbers, mut heads) = (Vec::from_iter((0..needed.len() as u32).filter(is_asked)), Vec::new());
-    let tests_labels = request.condition.is_some_and(|condition| add_labels(condition, &mut labelled) > 0);
-    let names = (tests_labels && !numbers.is_empty()).then(|| index.names()).flatten();
-    find_streams(index, names.as_ref().filter(|_| !sliced.is_empty()), &mut labelled)?;
+    let names = OnceLock::new();
+    let has_name = |name: &str| match index.own.labels {
+        Some(_) => index.own.label(name).is_some(),
+        None => names.get_or_init(|| index.names()).as_ref().is_none_or(|names| names.contains_key(name)),
+    };
+    request
+        .condition
+        .iter()
+        .filter(|_| !numbers.is_empty())
+        .for_each(|it| add_labels(index, &has_name, it, &mut labelled));
     if !skipper.has_id() && labelled.values().all(|streams| streams.len() * FEW_PARTS > index.stream_count as usize) {
         return Some(());
     }
@@ -45,11 +53,10 @@ pub(super) fn rule_out(
     let stripes = stripes.map(|stripes| StripeReader::new(stripes, &read_stripe));
     let ask = |(extent, head): &(usize, Vec<u8>)| {
         let has_label = |block: usize, name: &str, value: Option<&str>| match value
-            .and_then(|value| labelled.get(&(name, value)))
-            .zip(sliced.get(extent))
+            .and_then(|it| labelled.get(&(name, it)))
         {
-            Some((streams, sliced)) => sliced.may_have(block, streams),
-            None => names.as_ref().is_none_or(|names| names.contains_key(name)),
+            Some(streams) => sliced.get(extent).map_or(!streams.is_empty(), |sliced| sliced.may_have(block, streams)),
+            None => has_name(name),
         };
         let mut detached =
             DetachedIndex::decode(view, (cover.id(&cover.extents[*extent]), request.tenant), head, &has_label)?;
@@ -73,31 +80,24 @@ pub(super) fn rule_out(
     flow.continue_value()
 }
 
-/// Returns the number of tests of labels.
-fn add_labels<'a>(condition: &'a Condition, labelled: &mut Labelled<'a>) -> usize {
+/// Looks up the labels of a condition whose names the window may have.
+fn add_labels<'a>(
+    index: &WindowIndex<'_>,
+    has_name: &dyn Fn(&str) -> bool,
+    condition: &'a Condition,
+    labelled: &mut Labelled<'a>,
+) {
     match condition {
-        Condition::All(parts) | Condition::Any(parts) => parts.iter().map(|part| add_labels(part, labelled)).sum(),
-        Condition::StreamLabel(name, value) => {
-            let value = value.as_deref().filter(|_| labelled.len() < LABELS_MAX);
-            labelled.extend(value.map(|value| ((name.as_str(), value), Vec::new())));
-            1
+        Condition::All(parts) | Condition::Any(parts) => {
+            parts.iter().for_each(|part| add_labels(index, has_name, part, labelled))
         }
-        Condition::Text(_) | Condition::Value(_) | Condition::Field(_) => 0,
+        Condition::StreamLabel(name, Some(value)) if labelled.len() < LABELS_MAX && has_name(name) => {
+            let streams = index.candidates(&[Required::one_of(name, [value])]);
+            labelled.extend(streams.map(|streams| ((name.as_str(), value.as_str()), streams)));
+        }
+        Condition::StreamLabel(..) | Condition::Text(_) | Condition::Value(_) | Condition::Field(_) => {}
     }
 }
 
-/// Keeps the labels with one of these names, and adds their streams.
-fn find_streams(index: &WindowIndex<'_>, names: Option<&Names>, labelled: &mut Labelled<'_>) -> Option<()> {
-    labelled.retain(|(name, _), _| names.is_some_and(|names| names.contains_key(*name)));
-    let count = if labelled.is_empty() { 0 } else { index.stream_count };
-    index.streams(&Vec::from_iter(0..count), |number, stream| {
-        for ((name, value), streams) in labelled.iter_mut() {
-            let own = label_of(stream.labels, name).filter(|own| own.eq_ignore_ascii_case(value.as_bytes()));
-            streams.extend(own.map(|_| number));
-        }
-        Some(())
-    })
-}
-
-/// Maximum labels of a condition that are compared with each stream. Any block may have the others.
+/// Maximum labels of a condition that are looked up. Any block may have the others.
 const LABELS_MAX: usize = 64;
