@@ -211,7 +211,7 @@ fn without_levels(mut fields: Value) -> Value {
 #[test]
 fn one_query_can_read_several_tenants() {
     let _turn = Weight::Light.turn();
-    let mesh = Mesh::start(2, &[]);
+    let mesh = Mesh::start(2, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")]);
     let now = now_nanos();
     push(&mesh.client(0), "a", &[(&[("app", "x")], &[(10, "from a")])], now);
     push(&mesh.client(1), "b", &[(&[("app", "x"), ("__tenant_id__", "mine")], &[(5, "from b")])], now);
@@ -248,6 +248,10 @@ fn one_query_can_read_several_tenants() {
     let b = (mine, "from b".to_owned());
     assert_eq!(lines("a|b", r#"{app="x"}"#), [a.clone(), b.clone()]);
     assert_eq!(lines("b|a|a", r#"{app="x", __tenant_id__=~"a.*"}"#), std::slice::from_ref(&a));
+    (0..2).for_each(|node| crate::damage::wait_sealed(&mesh.client(node)));
+    for filter in ["__tenant_id__=`b`", "original___tenant_id__=`mine`", "logfmt | __tenant_id__=~`b|c`"] {
+        assert_eq!(lines("a|b", &format!("{{app=`x`}} | {filter}")), std::slice::from_ref(&b), "{filter}");
+    }
     let count =
         get("a|b|c", "/loki/api/v1/query", &[("query", r#"sum by (__tenant_id__) (count_over_time({app="x"}[1h]))"#)]);
     let tenants: Vec<Value> =

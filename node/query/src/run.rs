@@ -377,7 +377,7 @@ impl Run<'_> {
             uses_filters: self.selector.is_none() || bytes_max == u64::MAX,
             ..ScanRequest::new(tenant, wanted.range, self.ids)
         };
-        scan(&request, &tagger)
+        tagger.around(request, |request| scan(request, &tagger))
     }
 
     fn may_read(&self, labels: &Labels) -> bool {

@@ -1,6 +1,8 @@
 //! Queries over several tenants: each stream gets the name of its tenant as a label (Loki documentation, "Manage tenant
 //! isolation").
 
+mod tagged;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
