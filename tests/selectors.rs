@@ -83,12 +83,17 @@ fn check(node: &Node, (selector, is_selected): &Case) {
     }
     let count = ask(node, "query", &format!("sum(count_over_time({selector}[6h])) or vector(0)"));
     assert_eq!(count["result"][0]["value"][1], streams.len().to_string(), "{selector}");
-    assert_eq!(ask(node, "query_range", selector)["result"].as_array().unwrap().len(), streams.len(), "{selector}");
+    assert_eq!(
+        ask(node, "query_range", selector)["result"].as_array().expect("a list").len(),
+        streams.len(),
+        "{selector}"
+    );
 }
 
 fn ask(node: &Node, path: &str, query: &str) -> Value {
     let parameters = [("query", query), ("since", "6h"), ("limit", "1000")];
-    let reply = node.client().uncached().get_with(&format!("/loki/api/v1/{path}"), &parameters).unwrap();
+    let reply =
+        node.client().uncached().get_with(&format!("/loki/api/v1/{path}"), &parameters).expect("the node answers");
     assert_eq!(reply.status, 200, "{path} {query}");
     reply.json()["data"].take()
 }
