@@ -32,9 +32,10 @@ impl Spread {
 
     /// Returns the raw size at which a segment is full. It grows with the journal, so that small segments stay few.
     pub(super) fn segment_bytes(&self, config: &Config) -> u64 {
+        let parts = if self.places.len() > usize::from(config.copies) { PARTS_MIN } else { MIRRORED_PARTS_MIN };
         match self.places.len() {
             ..=1 => config.segment_bytes_max,
-            _ => (self.raw_bytes / PARTS_MIN).max(config.spread_bytes).min(config.segment_bytes_max),
+            _ => (self.raw_bytes / parts).max(config.spread_bytes).min(config.segment_bytes_max),
         }
     }
 
@@ -67,5 +68,7 @@ impl Spread {
 
 /// A segment takes at most the inverse of this number of the journal. This bounds the imbalance.
 const PARTS_MIN: u64 = 16;
+/// The same if each member has all segments. Only their scans must spread then, and larger segments are searched faster.
+const MIRRORED_PARTS_MIN: u64 = 4;
 /// Number of part numbers among which a new segment is chosen. Each costs a hash for each member.
 const CANDIDATES: u32 = 16;
