@@ -1,5 +1,6 @@
-"""Three members of Logmesh with three copies, behind a load balancer that gives each push to the next one."""
+"""Members of Logmesh with three copies, behind a load balancer that gives each push to the next one."""
 
+import re
 import secrets
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -9,20 +10,23 @@ from pathlib import Path
 from logmesh import Logmesh
 from system import wait_until
 
+COPIES = 3
+
 
 class Members(Logmesh):
     """The first member answers the queries. CPU times are those of all that run."""
 
-    name = "members"
-
-    def __init__(self, binary: Path, data: Path) -> None:
+    def __init__(self, binary: Path, directory: Path, count: int) -> None:
+        self.name = f"{count}-members"
+        data = directory / self.name
         data.mkdir(exist_ok=True)
         if not (secret := data / "secret").exists():
             secret.touch(0o600)
             secret.write_text(secrets.token_hex(32))
         shared = ["--secret-file", str(secret)]
         super().__init__(binary, data / "a", "--name", "a", *shared)
-        self.others = [Logmesh(binary, data / name, "--name", name, "--seed", self.mesh, *shared) for name in "bc"]
+        names = [f"other-{at}" for at in range(1, count)]
+        self.others = [Logmesh(binary, data / name, "--name", name, "--seed", self.mesh, *shared) for name in names]
         self.balancer = start_balancer([self, *self.others])
         self.push_url = f"http://127.0.0.1:{self.balancer.server_port}"
         wait_until("the members agree", self.is_complete, lasting_seconds=10)
@@ -41,6 +45,12 @@ class Members(Logmesh):
     def settle_fully(self) -> None:
         for node in (self, *self.others, self):
             Logmesh.settle_fully(node)
+        wait_until("all batches are cross-checked", self.is_cross_checked)
+
+    def is_cross_checked(self) -> bool:
+        held = [int(node.status()["segments"]["batches"]) for node in (self, *self.others)]
+        [checked] = re.findall(rb"\nlogmesh_query_cross_checked_batches (\d+)", self.get("/metrics")[2])
+        return int(checked) * min(COPIES, len(held)) >= sum(held)
 
     def stop(self) -> None:
         for node in (*self.others, self):

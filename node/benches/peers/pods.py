@@ -10,6 +10,7 @@ import math
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import time
 import tomllib
@@ -21,6 +22,7 @@ from itertools import product
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
+from unittest.mock import patch
 from urllib.parse import urlencode
 
 from answers import difference
@@ -39,8 +41,9 @@ TARGETS = {
     "reading": Target("questions that read lines", "ms", 1.5, 0.5, slack=5),
     "cpu": Target("CPU time to store", "s", 0.5, 0.3),
     "disk": Target("disk", "MB", 0.8, 0.6),
-    "mesh": Target("CPU time of three members, against one node", "ms", 2, slack=20),
+    "mesh": Target("CPU time of all members, against one node", "ms", 2, slack=20),
     "reads": Target("reads of a cold question, against 500", "reads", 1),
+    "slow": Target("cold with 1 ms added to each read, against cold", "ms", 2, slack=50),
     "words": Target("words with their translation, against LogQL", "ms", 2),
     "memory": Target("peak memory, against 2 GB", "MB", 1),
 }
@@ -113,7 +116,8 @@ def main() -> int:
     parser.add_argument("--keep", type=Path, help="keep the stores here, and go on with them within a day")
     parser.add_argument("--busy", type=float, default=100, help="millions of records at a billion a day, or 0")
     parser.add_argument("--quiet", type=float, default=6, help="millions of records in 29 days, or 0")
-    parser.add_argument("--mesh", type=float, default=30, help="millions of busy records for three members, or 0")
+    parser.add_argument("--mesh", type=float, default=30, help="millions of busy records for a mesh, or 0")
+    parser.add_argument("--members", type=int, default=3, help="the size of this mesh, which keeps three copies")
     arguments = parser.parse_args()
     # An exit stops the systems and deletes their files.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
@@ -131,7 +135,8 @@ def main() -> int:
     if millions := arguments.mesh:
         with TemporaryDirectory(prefix="cluster-", dir=arguments.directory) as temporary:
             directory = (arguments.keep or Path(temporary)) / f"busy-{millions:g}M"
-            compare_mesh(binaries[Logmesh], Cluster(directory, millions, millions / MILLIONS_PER_DAY * DAY), table)
+            logs = Cluster(directory, millions, millions / MILLIONS_PER_DAY * DAY)
+            compare_mesh(binaries[Logmesh], logs, arguments.members, table)
     table.finish()
     return 1 if table.problems else 0
 
@@ -158,9 +163,15 @@ def compare(binary: Path, logs: Cluster, starts: dict[str, Callable[[], Server]]
             if query.words:
                 compare_words(systems[0], logs, query, table)
         add_peak(table, logs, "asking", systems[0])
+    library, source = logs.directory.resolve() / "slow_reads.so", Path(__file__).with_name("slow_reads.c")
+    subprocess.run(["cc", "-shared", "-fPIC", "-Wall", "-Werror", "-o", library, source], check=True)
     for target, query in questions:
         timings = {name: ask_cold(start, logs, query, table) for name, start in starts.items()}
         add_row(table, f"{logs.directory.name}, cold", target, query, timings)
+        with patch.dict(os.environ, LD_PRELOAD=str(library)):
+            slow = ask_cold(starts[Logmesh.name], logs, replace(query, takes_few_reads=False), table)
+        kind, values = f"{logs.directory.name}, slow reads", {Logmesh.name: slow.milliseconds}
+        table.add(Row(kind, query.name, TARGETS["slow"], values, query.held_out, timings[Logmesh.name].milliseconds))
 
 
 def add_peak(table: Report, logs: Cluster, work: str, system: Server) -> None:
@@ -182,17 +193,16 @@ def compare_words(node: Server, logs: Cluster, query: Query, table: Report) -> N
         check_answers(table, kind, query, {node.name: typed, name: timing})
 
 
-def compare_mesh(binary: Path, logs: Cluster, table: Report) -> None:
+def compare_mesh(binary: Path, logs: Cluster, count: int, table: Report) -> None:
     """Also measures the first run of each question, because a coordinator remembers which entries it has compared."""
-    for kind in (Logmesh, Members):
-        with closing(kind(binary, logs.directory / kind.name)) as system:
+    start_one = partial(Logmesh, binary, logs.directory / Logmesh.name)
+    start_mesh = partial(Members, binary, logs.directory, count)
+    for start in (start_one, start_mesh):
+        with closing(start()) as system:
             logs.store(binary, system)
             system.stop()
-    for state in ("three members", "one dead"):
-        with (
-            closing(Logmesh(binary, logs.directory / Logmesh.name)) as one,
-            closing(Members(binary, logs.directory / Members.name)) as mesh,
-        ):
+    for state in (f"{count} members", "one dead"):
+        with closing(start_one()) as one, closing(start_mesh()) as mesh:
             logs.choose_values(one)
             logs.choose_values(mesh)
             if state == "one dead":
