@@ -7,7 +7,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
-use super::{SECOND, get, list};
+use super::{SECOND, SHOP_IN_URL, get, list};
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, Weight, eventually, now_nanos, size_from_env};
 
 /// A stream, a time and a line.
@@ -18,6 +18,7 @@ struct Model {
     mesh: Mesh,
     entries: BTreeSet<Entry>,
     deleted: Deleted,
+    copies: f64,
     /// A whole second, two minutes before an hour ends.
     start: u64,
 }
@@ -80,25 +81,23 @@ fn new_entries_with_coarse_times_are_compared_without_reading_sealed_data() {
 }
 
 #[test]
-fn an_indexed_hour_is_compared_only_where_it_has_repeats_or_late_entries() {
+fn a_cross_checked_hour_is_compared_only_where_it_has_repeats_or_late_entries() {
     let _turn = Weight::Heavy.turn();
-    let mut model = Model::start(SEAL_SOON);
+    let mut model = Model::with_copies(2, SEAL_SOON);
     for node in 0..3 {
         let run = |pod: u64| model.run(pod, (node as u64..30).step_by(3).map(|at| at * SECOND + pod.pow(3)));
         let retried = model.run(7, [SECOND + 343].into_iter());
         model.push(node, &Vec::from_iter((0..300).flat_map(run).chain(retried)));
     }
-    model.mesh.wait_converged(LONG_TIMEOUT);
-    model.wait_sealed();
-    // A stop saves the summaries, and a start indexes at once.
-    for node in &mut model.mesh.nodes {
-        node.terminate();
-        node.restart();
-        let is_indexed = || node.client().metric("logmesh_store_unindexed_hours") == Some(0.0);
-        eventually(LONG_TIMEOUT, "the hour is indexed", || is_indexed().then_some(()));
+    // One scan has these copies while they are checked. Each start begins a new segment.
+    for _ in 0..3 {
+        model.mesh.nodes[2].terminate();
+        model.mesh.nodes[2].restart();
+        model.mesh.wait_met();
+        model.push(2, &model.run(8, [5].into_iter()));
     }
-    model.mesh.wait_met();
-    model.mesh.wait_converged(LONG_TIMEOUT);
+    model.fill();
+    model.wait_cross_checked();
     let compares_few = |model: &Model| {
         let compared = model.compared();
         assert!((1..300).contains(&compared[1]), "{compared:?}");
@@ -106,7 +105,14 @@ fn an_indexed_hour_is_compared_only_where_it_has_repeats_or_late_entries() {
     compares_few(&model);
     model.push(1, &model.run(9, [729, 1, 40 * SECOND].into_iter()));
     compares_few(&model);
-    (0..3).for_each(|node| model.check(node, (20, 20), "-"));
+    (0..3).for_each(|node| model.check(node, (20, 30), "-"));
+
+    let end = model.start + 60 * SECOND;
+    let path = format!("{QUERY}?time={end}&query=sum(count_over_time({SHOP_IN_URL}%5B100s%5D))");
+    let both = model.mesh.client(1).post(&path, &[("x-scope-orgid", "default|other")], &[]).unwrap().json();
+    let expected = model.entries.iter().filter(|(_, time, _)| *time <= end).count();
+    assert_eq!(both["data"]["result"][0]["value"][1], expected.to_string(), "{both}");
+
     assert!(model.mesh.nodes[2].terminate().success());
     compares_few(&model);
 }
@@ -130,6 +136,10 @@ fn any_pushes_and_retries_count_once() {
             pushes.push(entries);
         }
         match step {
+            60 | 100 => {
+                model.fill();
+                model.wait_cross_checked();
+            }
             90 => model.delete("b", 150),
             110 => {
                 assert!(model.mesh.nodes[2].terminate().success());
@@ -145,14 +155,20 @@ fn any_pushes_and_retries_count_once() {
         let end = if random.random_bool(0.7) { 2 * step + 5 } else { random.random_range(1..310) };
         let (seconds, word) = (*[20, 20, 400].choose(random).unwrap(), *["", "", "a"].choose(random).unwrap());
         model.check(usize::from(random.random_bool(0.2)), (end, seconds), word);
+        // A new filter has no earlier comparison.
+        model.check(0, (end, seconds), &PADDING[..=step as usize / 3]);
     }
 }
 
 impl Model {
     fn start(setting: (&str, &str)) -> Self {
-        let mesh = Mesh::start(3, &[setting]);
+        Self::with_copies(3, setting)
+    }
+
+    fn with_copies(copies: u8, setting: (&str, &str)) -> Self {
+        let mesh = Mesh::start(3, &[setting, ("LOGMESH_COPIES", &copies.to_string())]);
         let start = ((now_nanos() / SECOND / 3_600 - 1) * 3_600 - 120) * SECOND;
-        Self { mesh, entries: BTreeSet::new(), deleted: Deleted::default(), start }
+        Self { mesh, entries: BTreeSet::new(), deleted: Deleted::default(), copies: copies.into(), start }
     }
 
     /// Returns an entry for each of these nanoseconds after the start.
@@ -193,6 +209,24 @@ impl Model {
         assert_eq!((reply.status, reply.copies()), (204, 3));
         self.deleted = Deleted { word, until: end * SECOND };
         self.entries.retain(|entry| !self.deleted.hides(entry));
+    }
+
+    /// Makes the mesh large enough for cross-checks, with entries after those that the queries read.
+    fn fill(&mut self) {
+        for node in 0..3 {
+            let line = || String::from_iter((0..500).map(|_| format!("{:x}", rand::random::<u64>())));
+            self.push(node, &Vec::from_iter((0..200).map(|at| (0, self.start + 900 * SECOND + at, line()))));
+        }
+    }
+
+    fn wait_cross_checked(&self) {
+        let clients = [0, 1, 2].map(|node| self.mesh.client(node));
+        eventually(2 * LONG_TIMEOUT, "all batches are cross-checked", || {
+            let statuses = clients.each_ref().map(|client| client.json("/logmesh/v1/status"));
+            let held: f64 = statuses.iter().map(|status| status["segments"]["batches"].as_f64().unwrap()).sum();
+            let all = held / self.copies;
+            clients.iter().all(|client| client.metric("logmesh_query_cross_checked_batches") >= Some(all)).then_some(())
+        });
     }
 
     /// Waits until the nodes have sealed all batches.

@@ -6,8 +6,7 @@ use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use logmesh::api::alerts::receivers::{DELIVERY_PATH, Delivery, Kind};
 use logmesh::api::alerts::silences::{self, NewSilence, PATH};
-use logmesh_logql::parse_selector;
-use logmesh_logql::{MatchOp, Matcher};
+use logmesh_logql::{MatchOp, Matcher, parse_selector};
 
 use super::place::{Place, Ruler};
 use crate::output::{printable, stdout, table, warn};

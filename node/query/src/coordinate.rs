@@ -229,7 +229,7 @@ impl Coordinator {
                 Answer::Archive(sent) => note = Some(sent),
                 Answer::Failed(message) => return Err(Failure::Work(message)),
                 Answer::Unvouched => return Err(Failure::Unvouched),
-                Answer::Survey { .. } | Answer::OtherMembers => {
+                Answer::Survey { .. } | Answer::OtherMembers | Answer::CrossChecks(_) => {
                     return Err(Failure::Silent("answered a scan with a survey".to_owned()));
                 }
             }
@@ -242,6 +242,12 @@ impl Coordinator {
         } else {
             Ok(Parts { parts, scan, streams, note, is_cut })
         }
+    }
+
+    /// Returns the answer to a request that belongs to no query, and whose answer is never split.
+    pub(super) async fn ask_once(&self, node: NodeId, ask: Ask) -> Option<Answer> {
+        let answers = self.ask(node, ask, self.silent_after, None).await.ok()?;
+        answers.into_iter().find(|answer| !matches!(answer, Answer::Report(_) | Answer::Archive(_)))
     }
 
     /// Sends a request to a node, which can be this one, and returns all its answers. Fails if the node sends nothing

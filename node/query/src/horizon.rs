@@ -121,7 +121,7 @@ fn selectors(work: &Work, is_idle: bool) -> Option<Vec<StreamMatcher>> {
         Expr::Metric(_) => None,
     };
     let selectors = match work {
-        Work::Slots(_) | Work::Spans(..) | Work::News(_) | Work::Suspects(_) => return None,
+        Work::Slots(_) | Work::Spans(..) | Work::News(_) | Work::Suspects(_) | Work::CrossCheck(_) => return None,
         _ if is_idle => None,
         Work::Part(part) | Work::Pass(part, _) => Some(part.selectors().to_vec()),
         Work::Export(query) => Some(query.part.selectors().to_vec()),

@@ -26,6 +26,7 @@ use super::archived::{Outage, RangeReader};
 use super::cache::{Cache, Context};
 use super::error::message_of;
 use super::mask::Deleted;
+use super::repeated::SavedChecks;
 use super::tail::Feed;
 use super::tenants::Scope;
 use super::turns::Turns;
@@ -244,6 +245,11 @@ impl Local {
             Ask::Scan(scan) => self.scan(*scan, None, postponed).await,
             Ask::ScanWithin(scan, selector) => self.scan(*scan, Some(selector), postponed).await,
             Ask::ScanArchive(scan) => self.scan_archive(*scan, postponed).await,
+            Ask::CrossChecks(known, oldest) => {
+                let store = self.store.clone();
+                let newer = workers::spawn(move || SavedChecks::read(&store).newer_than(&store, &known, oldest));
+                Answer::CrossChecks(newer.await.unwrap_or_default())
+            }
             Ask::Follow(_) => Answer::Failed("a tail request cannot have a single answer".to_owned()),
         }
     }

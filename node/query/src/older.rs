@@ -35,7 +35,7 @@ fn has_additions(work: &Work) -> bool {
         Work::Compare(comparison) => comparison.sets.iter().any(|set| in_text(&set.query)),
         Work::Streams { .. } | Work::Volume(_) => false,
         // These only prepare another scan.
-        Work::Slots(_) | Work::Spans(..) | Work::News(_) | Work::Suspects(_) => false,
+        Work::Slots(_) | Work::Spans(..) | Work::News(_) | Work::Suspects(_) | Work::CrossCheck(_) => false,
     }
 }
 

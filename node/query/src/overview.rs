@@ -74,6 +74,7 @@ impl QueryService {
             | Outcome::Slots(_)
             | Outcome::Spans(_)
             | Outcome::Surveyed(_)
+            | Outcome::CrossCheck(_)
             | Outcome::Export(_)
             | Outcome::Experiment(_)
             | Outcome::Quality(_)

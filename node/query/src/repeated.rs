@@ -1,13 +1,16 @@
 //! Finds entries that several nodes have received, so that metric queries count them only once.
 //!
 //! Nodes compare footprints (`compare.rs`). While the mesh has a node of 393e3fe, they compare slots of time (`search.rs`), and
-//! with older ones the results of LogQL (`old.rs`).
+//! with older ones the results of LogQL (`old.rs`). A background job does most of the comparison in advance (`checker.rs`).
 
+mod checked;
+mod checker;
+mod checking;
+mod checks;
 mod compare;
 mod comparison;
 mod comparisons;
 mod footprints;
-mod indexed;
 mod messages;
 mod moved;
 mod old;
@@ -28,10 +31,13 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::announce::FOOTPRINTS;
 use tracing::debug;
 
+pub(super) use self::checks::{SavedChecks, SentCheck};
 pub(super) use self::comparison::common_nanos;
 pub(super) use self::comparisons::Comparisons;
 pub(super) use self::footprints::Footprints;
-pub(super) use self::messages::{FOOTPRINTS_MAX, NewsQuery, SegmentKey, Stage, Surveyed, SuspectQuery};
+pub(super) use self::messages::{
+    Batches, CheckAnswer, CheckQuery, CheckStep, FOOTPRINTS_MAX, NewsQuery, SegmentKey, Stage, Surveyed, SuspectQuery,
+};
 use self::moved::compare_parts;
 pub(super) use self::search::KnownSlots;
 use self::search::Search;
@@ -129,8 +135,8 @@ pub(super) async fn search_and_scan(
 /// Call this before the scan of `part`. In the opposite order, the search could find entries that arrived after the scan,
 /// and their number would be subtracted from a result that does not include them.
 async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Found {
-    let (is_mirrored, rows, has_failed, explanation) = Default::default();
-    let mut found = Found { scope: scope.clone(), is_mirrored, rows, searched: Searched::All, has_failed, explanation };
+    let (rows, has_failed, explanation) = Default::default();
+    let mut found = Found { scope: scope.clone(), rows, searched: Searched::All, has_failed, explanation };
     if part.sources().is_empty() {
         return found;
     }
@@ -145,7 +151,7 @@ async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Found {
     });
     let (has_released, is_mirrored) = placement.await.unwrap_or_default();
     let shares_streams = has_released || reads_archive;
-    (found.scope.reading, found.is_mirrored) = (Reading::steady(false), is_mirrored);
+    found.scope.reading = Reading::steady(false);
     found.search(service, part, shares_streams).await;
     if found.searched > Searched::All && (has_released && is_mirrored || reads_archive) {
         found.scope.reading = Reading::steady(true);
@@ -158,8 +164,6 @@ async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Found {
 struct Found {
     /// The scope with which the query must scan, so that each node reads what it has read for the search.
     scope: Scope,
-    /// Whether each member has a copy of all records.
-    is_mirrored: bool,
     rows: Option<Rows>,
     searched: Searched,
     /// Whether a scan of the search has failed.
@@ -288,10 +292,9 @@ mod tests {
     #[test]
     fn an_answer_is_complete_only_if_all_entries_were_compared() {
         for searched in [Searched::All, Searched::TooManyEntries, Searched::TooManyRepeated] {
-            let (scope, (is_mirrored, rows, has_failed, explanation)) =
-                (Scope::new(Vec::new(), None), Default::default());
+            let (scope, (rows, has_failed, explanation)) = (Scope::new(Vec::new(), None), Default::default());
             let mut said = Completeness::default();
-            Found { scope, is_mirrored, rows, searched, has_failed, explanation }.warn(&Sharing::default(), &mut said);
+            Found { scope, rows, searched, has_failed, explanation }.warn(&Sharing::default(), &mut said);
             assert_eq!(said.complete, searched == Searched::All, "{searched:?}");
         }
     }

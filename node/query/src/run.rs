@@ -1,5 +1,6 @@
 //! Runs a scan: reads the selected batches from the store and evaluates the query on them.
 
+mod cross_check;
 mod experiment;
 mod export;
 mod fields;
@@ -201,6 +202,7 @@ impl Run<'_> {
             Work::Spans(range, selector) => self.spans(range, &selector),
             Work::News(query) => self.news(&query),
             Work::Suspects(query) => self.suspects(&query),
+            Work::CrossCheck(query) => self.cross_check(&query),
             Work::Export(query) => self.export(&query),
             Work::Experiment(scan) => self.experiment(&scan),
             Work::Quality(scan) => self.quality(&scan),

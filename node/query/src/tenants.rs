@@ -142,7 +142,7 @@ impl<'a> Tagger<'a> {
 
 /// Returns `labels` with the tenant label. If the stream already has a label of that name, the existing label is
 /// renamed.
-fn tagged(labels: &Labels, tenant: &str) -> Labels {
+pub(super) fn tagged(labels: &Labels, tenant: &str) -> Labels {
     let renamed = labels.iter().map(|(name, value)| {
         let name = if name == TENANT_LABEL { format!("original_{name}") } else { name.to_owned() };
         (name, value.to_owned())

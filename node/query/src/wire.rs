@@ -15,7 +15,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::query::{BriefSurvey, Coverage, OwnScan, SurveyAnswer};
 use logmesh_protocol::record::Labels;
-use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
 use logmesh_protocol::version::Versions;
@@ -26,7 +26,9 @@ use super::experiment::{Piece, UnitScan};
 use super::explain::Report;
 use super::export::{ExportQuery, Exported};
 use super::quality::{CasePiece, CaseScan};
-use super::repeated::{NewsQuery, Slot, SlotQuery, Span, Surveyed, SuspectQuery};
+use super::repeated::{
+    CheckAnswer, CheckQuery, NewsQuery, SavedChecks, SentCheck, Slot, SlotQuery, Span, Surveyed, SuspectQuery,
+};
 use super::tail::Follow;
 use super::volume::{VolumeQuery, VolumeSeries};
 use crate::archive::catalog::Fault;
@@ -56,6 +58,8 @@ pub enum Ask {
     Brief(BriefSurvey),
     /// Evaluates a query over extents of the archive. Needs message version 6.
     ScanArchive(Box<ArchiveScan>),
+    /// Asks for the cross-checks from a window on that are newer than those of a list. Needs message version 7.
+    CrossChecks(SavedChecks, Window),
 }
 
 impl Ask {
@@ -144,6 +148,8 @@ pub(crate) enum Work {
     Suspects(Box<SuspectQuery>),
     /// Reads the predictions and outcomes of a model. Release 393e3fe cannot decode this.
     Quality(Box<CaseScan>),
+    /// Compares the entries of segments in the background. Needs message version 7.
+    CrossCheck(Box<CheckQuery>),
 }
 
 /// A request for patterns.
@@ -203,6 +209,7 @@ impl Work {
             Self::Export(query) => query.part.range(),
             Self::Experiment(scan) => scan.range,
             Self::Quality(scan) => scan.range,
+            Self::CrossCheck(query) => query.range,
             Self::News(query) => query.range,
             Self::Suspects(query) => query.part.range(),
         }
@@ -237,6 +244,8 @@ pub enum Answer {
     /// It follows [`Answer::Scanned`] from message version 6 on, in a mesh with an archive. It also precedes the
     /// [`Answer::Survey`] of a node that lists its own segments.
     Archive(ArchiveNote),
+    /// The answer to [`Ask::CrossChecks`].
+    CrossChecks(Vec<SentCheck>),
 }
 
 impl Answer {
@@ -251,6 +260,7 @@ impl Answer {
             }
             Self::Failed(_) | Self::Unvouched | Self::Report(_) | Self::OtherMembers => true,
             Self::Archive(_) => false,
+            Self::CrossChecks(checks) => checks.is_empty(),
         }
     }
 }
@@ -311,6 +321,8 @@ pub(crate) enum Outcome {
     Surveyed(Surveyed),
     /// The result of [`Work::Quality`].
     Quality(Vec<CasePiece>),
+    /// The result of [`Work::CrossCheck`].
+    CrossCheck(CheckAnswer),
 }
 
 impl Outcome {
@@ -329,6 +341,7 @@ impl Outcome {
             Self::Export(exported) => exported.size_bytes(),
             Self::Experiment(list) => list.iter().map(Piece::size_bytes).sum(),
             Self::Quality(list) => list.iter().map(CasePiece::size_bytes).sum(),
+            Self::CrossCheck(answer) => answer.size_bytes(),
             Self::Surveyed(surveyed) => surveyed.size_bytes(),
         }
     }

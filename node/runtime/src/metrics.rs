@@ -89,6 +89,7 @@ pub struct Metrics {
     pub compared_timestamps: Counter,
     pub compared_hashes: Counter,
     pub compared_lines: Counter,
+    pub cross_checked_batches: Gauge,
     pub connections_closed: Counter,
     pub scans_running: Gauge,
     pub malformed_frames: Counter,
@@ -175,6 +176,7 @@ impl Metrics {
             queries_incomplete: Counter::default(),
             queries_refused: Counter::default(),
             compared_timestamps: Counter::default(),
+            cross_checked_batches: Gauge::default(),
             compared_hashes: Counter::default(),
             compared_lines: Counter::default(),
             connections_closed: Counter::default(),
@@ -253,6 +255,9 @@ impl Metrics {
         registry.register("query_compared_timestamps", timestamps, self.compared_timestamps.clone());
         let lines = "Lines that metric queries have read, because other nodes have the same stream and timestamp";
         registry.register("query_compared_lines", lines, self.compared_lines.clone());
+        let checked =
+            "Batches of the mesh that were searched for duplicates in advance, so that metric queries need not";
+        registry.register("query_cross_checked_batches", checked, self.cross_checked_batches.clone());
         let closed = "Idle client connections closed in favour of new ones";
         registry.register("http_connections_closed", closed, self.connections_closed.clone());
         registry.register("scans_running", "Scans of this node's data in progress", self.scans_running.clone());

@@ -53,6 +53,7 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     jobs.spawn("watchdog", app.clone(), |app| watchdog::run(app).boxed());
     if app.forwarding.is_none() {
         jobs.spawn("coalesce", app.clone(), |app| tasks::coalesce(app).boxed());
+        jobs.spawn("cross-checks", app.clone(), |app| app.queries.keep_cross_checks().map(Ok).boxed());
         jobs.spawn("contacts", app.clone(), |app| contacts::keep(app).boxed());
         jobs.spawn("facts", app.clone(), |app| facts::announce(app).boxed());
         kubernetes::start(app, events::start(app));

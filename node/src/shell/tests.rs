@@ -101,6 +101,7 @@ const JOBS: &[&str] = &[
     "collect",
     "contacts",
     "costs",
+    "cross-checks",
     "disk",
     "duties",
     "event-writer",

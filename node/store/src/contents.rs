@@ -39,12 +39,13 @@ impl Narrowed {
         let mut own = 0..0;
         let narrow = |extents: &[Covered]| {
             own = own.end..own.end + extents.len();
+            let segment = Some(cover.id(&extents[0]).segment).filter(|segment| cover.has(segment))?;
             own.clone().find(|at| !needed[*at] || sliced.contains_key(at))?;
             let ids = extents.iter().map(|extent| cover.id(extent));
             let held = ids.clone().fold(SeqSet::new(), |held, id| held.union(&id.seqs()));
             let needed = ids.zip(own.clone()).filter(|(_, at)| needed[*at]);
             let needed = needed.map(|(id, at)| (id, sliced.remove(&at))).collect();
-            Some((cover.id(&extents[0]).segment, Self { held, needed }))
+            Some((segment, Self { held, needed }))
         };
         cover.extents.chunk_by(|one, other| one.segment == other.segment).filter_map(narrow).collect()
     }

@@ -38,6 +38,7 @@ use crate::options::WRITE_BUFFERS;
 use crate::readers::Readers;
 use crate::scattered::Scattered;
 use crate::settings::{BLOCK_BYTES_MAX, Settings};
+use crate::stale::with_stale;
 use crate::stats::{Counters, Stats};
 use crate::tail_cache::TailCache;
 use crate::tail_times::TailTimes;
@@ -216,10 +217,11 @@ impl Db {
     ) -> Result<(), WriteError> {
         let outdated = Vec::from_iter(segments.clone().filter(|id| self.unsummarized.lock().note_change(*id)));
         let written = self.known_extents.change(change, segments.clone(), || {
-            segments.filter(|_| change == Change::Rewrite).for_each(|segment| self.tail_cache.forget(&segment));
+            let rewritten = Vec::from_iter(segments.filter(|_| change != Change::Append));
+            rewritten.iter().for_each(|segment| self.tail_cache.forget(segment));
             self.write_built(&|| {
                 let mut batch = build();
-                self.outdate_indexes(&outdated, &mut batch);
+                self.outdate_indexes(change, if change == Change::Append { &outdated } else { &rewritten }, &mut batch);
                 outdated
                     .iter()
                     .for_each(|id| batch.put_cf(self.family(Family::Settings), summary_key(id), [SETTING_VERSION]));
@@ -229,20 +231,29 @@ impl Db {
         written.inspect_err(|_| outdated.iter().for_each(|id| self.unsummarized.lock().doubt_placeholder(id)))
     }
 
-    /// Deletes the window indexes that cover one of these segments. The caller must hold [`Db::changing`] until its write.
-    pub(crate) fn outdate_indexes(&self, segments: &[SegmentId], batch: &mut WriteBatch) {
-        let family = self.family(Family::Extents);
+    /// Marks segments as stale in the window indexes that have them. A [`Change::Rewrite`] deletes these indexes, because they
+    /// may have the labels and ids of removed records. The caller must hold [`Db::changing`] until its write.
+    pub(crate) fn outdate_indexes(&self, change: Change, segments: &[SegmentId], batch: &mut WriteBatch) {
+        let (family, settings) = (self.family(Family::Extents), self.family(Family::Settings));
+        let mut segments = segments.to_vec();
+        segments.sort_unstable_by_key(|segment| segment.window);
         for same in segments.chunk_by(|one, other| one.window == other.window) {
             let has_any = |ids: &[u8]| ids.as_chunks().0.iter().any(|id| same.contains(&SegmentId::from_bytes(id)));
-            let sources = self.rocks.get_pinned_cf(family, index_key(same[0].window, IndexPage::Sources));
-            let mut unindexed = self.unindexed.lock();
-            unindexed.building.take_if(|building| same.iter().any(|id| building.contains(id)));
-            if sources.map_or(true, |ids| ids.is_some_and(|ids| has_any(&ids))) {
-                let (start, end) = index_bounds(same[0].window);
-                batch.delete_range_cf(family, start, end);
-                batch.delete_cf(self.family(Family::Settings), cover_key(same[0].window));
-                unindexed.note(same[0].window);
+            let window = same[0].window;
+            let sources = self.rocks.get_pinned_cf(family, index_key(window, IndexPage::Sources));
+            self.unindexed.lock().building.take_if(|building| same.iter().any(|id| building.contains(id)));
+            if sources.is_ok_and(|ids| !ids.is_some_and(|ids| has_any(&ids))) {
+                continue;
             }
+            let cover = (change != Change::Rewrite).then(|| self.rocks.get_pinned_cf(settings, cover_key(window)));
+            if let Some(cover) = cover.and_then(|cover| with_stale(&cover.ok()??, same)) {
+                batch.put_cf(settings, cover_key(window), cover);
+            } else {
+                let (start, end) = index_bounds(window);
+                batch.delete_range_cf(family, start, end);
+                batch.delete_cf(settings, cover_key(window));
+            }
+            self.unindexed.lock().note(window);
         }
     }
 

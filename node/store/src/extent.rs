@@ -317,8 +317,7 @@ fn encode(
 fn check(sealed: &Sealed, entries: &[LedgerEntry]) -> Result<(), SealError> {
     let copy = Sealed::from_bytes(&sealed.to_bytes()).and_then(Sealed::open).map_err(SealError::encoding)?;
     let (from, mut wrong, mut end_part) = (copy.header.id.from, None, cores::turns_by_size());
-    // The decoded blocks take no more memory than the batches did.
-    let rebuilt = copy.rebuild_in(1, &|_| true, &mut |seq, batch| {
+    let rebuilt = copy.rebuild(&|_| true, &mut |seq, batch| {
         end_part(batch.as_ref().map_or(0, Vec::len));
         if batch.is_none_or(|canonical| id_of(&canonical) != Some(entries[(seq - from) as usize].id)) {
             wrong.get_or_insert(seq);

@@ -11,6 +11,7 @@ use crate::db::Db;
 use crate::error::{ReadError, WriteError};
 use crate::index_builder::{Built, build};
 use crate::keys::{COVERS, Family, IndexPage, cover_key, index_bounds, index_key};
+use crate::stale::split_stale;
 use crate::summaries::RecoveredSegment;
 use crate::window_ids::has_ended;
 use crate::window_index::VERSION;
@@ -49,22 +50,26 @@ impl Db {
         // With the lock, each change that the view lacks finds `building`.
         let changing = self.changing.lock();
         let view = self.view();
-        let segments = view.sealed_in(window)?;
+        let mut segments = view.sealed_in(window)?;
+        // Their coalescing would abort the build.
+        let waiting = segments.extract_if(.., |it| !is_quiet && self.scattered.lock().is_next(&it.segment)).count();
         self.unindexed.lock().building = Some(segments.iter().map(|found| found.segment).collect());
         drop(changing);
         let bytes = |found: &RecoveredSegment| found.summary.as_ref().map_or(0, |summary| summary.sealed_bytes);
         let all: u64 = segments.iter().map(bytes).sum();
-        if all <= STREAM_BYTES_MIN * self.settings.index_streams_min as u64 {
+        let stale = view.value(Family::Settings, &cover_key(window))?.and_then(|cover| Some(split_stale(&cover)?.0));
+        if stale.is_none() && all <= STREAM_BYTES_MIN * self.settings.index_streams_min as u64 {
             self.unindexed.lock().present.remove(&window);
-            return Ok(true);
+            return Ok(waiting == 0);
         }
-        let known = view.index_sources(window)?;
+        let mut known = view.index_sources(window)?;
+        known.retain(|segment| stale.iter().all(|stale| !stale.contains(segment)));
         let new: u64 = segments.iter().filter(|found| known.binary_search(&found.segment).is_err()).map(bytes).sum();
-        if new == 0 && view.value(Family::Settings, &cover_key(window))?.is_none() {
+        if new == 0 && stale.is_none() {
             self.unindexed.lock().present.remove(&window);
         }
         if new == 0 || !is_quiet && new < all / GROWTH_PARTS {
-            return Ok(new == 0);
+            return Ok(new == 0 && waiting == 0);
         }
         let Some(built) = cores::at_low_priority(|| build(&view, window, &segments)) else {
             // Scans and the scrub report an unreadable header. Its repair ends the pause.
@@ -75,7 +80,7 @@ impl Db {
             return Ok(false);
         };
         drop(view);
-        self.write_index(window, built)
+        Ok(self.write_index(window, built)? && waiting == 0)
     }
 
     /// Replaces the index of a window. Returns false if one of its segments has changed since the build began.

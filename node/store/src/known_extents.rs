@@ -28,6 +28,8 @@ pub(crate) struct KnownExtents {
 pub(crate) enum Change {
     /// Adds batches to the tail.
     Append,
+    /// Stores records in another form or place. Can add some, but changes and removes none.
+    Move,
     /// Can add, change or remove anything.
     Rewrite,
 }
@@ -95,7 +97,7 @@ impl KnownExtents {
         for segment in segments.clone() {
             match change {
                 Change::Append => state.known.get_mut(&segment).into_iter().for_each(|known| known.has_tail = true),
-                Change::Rewrite => _ = state.known.remove(&segment),
+                Change::Move | Change::Rewrite => _ = state.known.remove(&segment),
             }
             state.note(segment, change, RUNNING);
         }
@@ -166,7 +168,7 @@ impl State {
     }
 
     fn note(&mut self, segment: SegmentId, change: Change, version: u64) {
-        let rewrite = if change == Change::Rewrite { version } else { self.versions(&segment).rewrite };
+        let rewrite = if change == Change::Append { self.versions(&segment).rewrite } else { version };
         self.changed.insert(segment, Versions { any: version, rewrite });
     }
 }

@@ -72,6 +72,7 @@ mod settings;
 mod slices;
 mod sort_rows;
 mod spans;
+mod stale;
 mod stats;
 mod store;
 mod summaries;
@@ -115,8 +116,8 @@ pub use reads::Reads;
 pub use recover::Recovered;
 pub use restore::{Packaged, RestoreError, Restored};
 pub use scan::{
-    AcceptedSink, Compared, Hiding, Needed, News, NewsRequest, Page, Portion, ScanDetails, ScanOutcome, ScanRequest,
-    Scanned, StreamRequest, Suspects, TextRequest, Unread,
+    AcceptedSink, Hiding, Needed, News, NewsRequest, Page, Portion, ScanDetails, ScanOutcome, ScanRequest, Scanned,
+    StreamRequest, Suspects, TextRequest, Unread,
 };
 pub use seal::Priority;
 pub use settings::{Compression, FreeSpace, Settings};

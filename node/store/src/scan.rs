@@ -52,8 +52,6 @@ use crate::error::ReadError;
 use crate::header::IndexSize;
 pub use crate::scan::accepted::{AcceptedSink, Page, Portion, Unread};
 pub(crate) use crate::scan::accepted::{portions, scan_accepted};
-pub use crate::scan::compared::Compared;
-pub(crate) use crate::scan::compared::{Select, compared};
 pub use crate::scan::details::ScanDetails;
 use crate::scan::filter::LineFilter;
 use crate::scan::hidden::KnownHidden;

@@ -18,6 +18,7 @@ use crate::extent::{Extent, Sealed, encode_checked, outline_of, place_of};
 use crate::header::Header;
 use crate::held::Held;
 use crate::keys::{Contents, Family, Home, Place, batch_key, extent_key, scattered_key};
+use crate::known_extents::Change::{Move, Rewrite};
 use crate::ledger::encode_entries;
 use crate::notes;
 use crate::settings::EXTENT_RAW_BYTES_MAX;
@@ -186,7 +187,8 @@ impl Change {
         }
         let replaced = self.remove(&view, &held, &mut batch)?;
         db.forget_check_of(&self.id.segment, &self.id.seqs(), &mut batch);
-        if !held.is_empty() && notes::has_erased(&sealed.header) {
+        let may_erase = !held.is_empty() && notes::has_erased(&sealed.header);
+        if may_erase {
             db.note_residue(self.id.segment.window, &mut batch);
         }
         batch.put_cf(db.family(Family::Ledger), extent_key(&self.id), encode_entries(&self.entries));
@@ -194,7 +196,8 @@ impl Change {
         if held.iter().all(|held| matches!(held, Held::Batch(..))) {
             db.mark_if_scattered(&sealed.header, &mut batch);
         }
-        db.write_segment(&self.id.segment, batch)?;
+        let change = if may_erase { Rewrite } else { Move };
+        db.write_segments(change, std::iter::once(self.id.segment), &|| WriteBatch::from_data(batch.data()))?;
         db.tail_times.forget(&self.id.segment, self.id.from..self.id.to);
         drop(view);
         db.retire(replaced);

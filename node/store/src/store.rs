@@ -13,7 +13,7 @@ use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::Rows;
-use logmesh_base::segment::{ExtentId, SegmentId, Window};
+use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 use parking_lot::Mutex;
@@ -37,9 +37,8 @@ use crate::open::open;
 use crate::quarantine;
 use crate::recover::Recovered;
 use crate::scan::{
-    AcceptedSink, Compared, News, NewsRequest, Page, Portion, ScanCaches, ScanOutcome, ScanRequest, Scanned, Select,
-    StreamRequest, TextRequest, Unread, batches, compared, news, portions, scan, scan_accepted, spans,
-    spans_of_batches, streams,
+    AcceptedSink, News, NewsRequest, Page, Portion, ScanCaches, ScanOutcome, ScanRequest, Scanned, StreamRequest,
+    TextRequest, Unread, batches, news, portions, scan, scan_accepted, spans, spans_of_batches, streams,
 };
 use crate::seal::{Priority, seal};
 use crate::settings::{SETTING_BYTES_MAX, Settings};
@@ -289,18 +288,6 @@ impl Store {
     /// Returns the footprints of the entries that the caller does not know yet. Reads no block.
     pub fn news(&self, request: NewsRequest<'_>) -> News {
         news(&self.scan_view(), request)
-    }
-
-    /// Returns the windows of a range that may have an index, in order. Takes no read.
-    pub fn indexed_windows(&self, range: &TimeRange) -> Vec<Window> {
-        let present = &self.db().unindexed.lock().present;
-        present.range(Window::of(range.start)..).copied().take_while(|window| window.start() < range.end).collect()
-    }
-
-    /// Returns the segments that the index of a window has compared. `requests` has one for each tenant, with the same range.
-    /// `select` returns the hash for the footprints of a tenant's stream, or `None` to leave it out.
-    pub fn compared(&self, window: Window, requests: &[StreamRequest<'_>], select: &Select<'_>) -> Option<Compared> {
-        compared(&self.scan_view(), window, requests, select)
     }
 
     /// Like [`Store::spans`], for some batches and the others of their extents. Returns `None` if any cannot be read.

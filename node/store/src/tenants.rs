@@ -21,6 +21,12 @@ impl Store {
         }
         tenants
     }
+
+    /// Like [`Store::tenants`], but fails if any data of the segment cannot be read.
+    pub fn all_tenants(&self, range: TimeRange, segment: &SegmentId) -> Result<BTreeSet<String>, ReadError> {
+        let mut tenants = BTreeSet::new();
+        add_tenants(&self.db().view(), segment, &range, &mut tenants).map(|()| tenants)
+    }
 }
 
 fn add_tenants(
@@ -30,14 +36,16 @@ fn add_tenants(
     tenants: &mut BTreeSet<String>,
 ) -> Result<(), ReadError> {
     let contents = view.contents(segment, range)?;
+    let mut is_whole = contents.damaged.is_empty();
     for listed in &contents.headers {
         tenants.extend(listed.filed.header.tenants.iter().map(|streams| streams.tenant.clone()));
     }
     for (seq, entry) in &contents.tail {
         let canonical = view.tail_canonical(segment, *seq, entry)?;
-        if let Some(Ok(batch)) = canonical.as_deref().map(Batch::decode) {
-            tenants.insert(batch.tenant.to_owned());
+        match canonical.as_deref().map(Batch::decode) {
+            Some(Ok(batch)) => _ = tenants.insert(batch.tenant.to_owned()),
+            Some(Err(_)) | None => is_whole = false,
         }
     }
-    Ok(())
+    if is_whole { Ok(()) } else { Err(ReadError::Damaged) }
 }

@@ -19,7 +19,7 @@ use crate::window_index::{STRIPED_EXTENTS_MIN, VERSION, WindowIndex};
 
 impl Db {
     /// Writes the stripes of a window, if its index lacks them. Returns false if they must wait until the window is quiet.
-    /// Each late record deletes them, so they are written again only after `pause`.
+    /// Each late record leads to a new index without them, so they are written again only after `pause`.
     pub(crate) fn stripe_ids(&self, window: Window, is_quiet: bool, pause: Duration) -> Result<bool, WriteError> {
         if !self.unindexed.lock().present.contains(&window) {
             return Ok(true);
@@ -73,7 +73,9 @@ fn write_stripes(
     let (cover, mut heads, mut parts) = (&index.cover, Vec::<Option<Index>>::new(), Vec::new());
     // The extents from an unreadable page on are left out.
     index.items(IndexPage::Heads, &Vec::from_iter(0..cover.extents.len() as u32), |at, stored| {
-        let detached = DetachedIndex::decode(view, (cover.id(&cover.extents[at]), ""), stored, &|_, _, _| true);
+        let id = cover.id(&cover.extents[at]);
+        let detached =
+            DetachedIndex::decode(view, (id, ""), stored, &|_, _, _| true).filter(|_| cover.has(&id.segment));
         let (head, part) = detached.map(|detached| (detached.head, detached.part)).unzip();
         heads.push(head);
         parts.push(part);

@@ -2,10 +2,10 @@
 //! their headers. This module has its format, and reads it.
 //!
 //! It is derived, and covers only sealed segments with a summary. [`Db::outdate_indexes`](crate::db::Db::outdate_indexes)
-//! deletes it in the write that changes one of them. A reader that cannot use it must read the headers instead.
+//! marks or deletes it in the write that changes one of them. A reader that cannot use it must read the headers instead.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use logmesh_base::codec;
@@ -20,13 +20,14 @@ use twox_hash::XxHash3_64;
 
 use crate::catalog::Times;
 use crate::columns::{Column, Decoder, take_u32};
-use crate::db::{SETTING_VERSION, View};
+use crate::db::View;
 use crate::error::ReadError;
 use crate::header::take_array;
 use crate::id_stripes::Stripes;
 use crate::keys::{Family, IndexPage, cover_key, index_key};
 use crate::label_index::hashes_for;
 use crate::partial::Sliced;
+use crate::stale::{encode_stale, split_stale};
 use crate::tally::{HALF_MINUTE, slot_of, times_of};
 
 /// The index of one window, for one tenant.
@@ -52,6 +53,9 @@ pub(crate) struct Cover {
     pub(crate) segments: Vec<SegmentId>,
     /// All extents of these segments, in order.
     pub(crate) extents: Vec<Covered>,
+    /// The segments that have changed since. They still have all their records, but may have more, and other extents.
+    #[serde(skip)]
+    pub(crate) stale: BTreeSet<SegmentId>,
 }
 
 /// A tenant of a [`Cover`].
@@ -144,8 +148,8 @@ impl View<'_> {
     /// Returns the index of a window, if it has a readable one.
     pub(crate) fn window_index(&self, window: Window, tenant: &str) -> Option<WindowIndex<'_>> {
         let value = self.may_have_index(window).then(|| self.value(Family::Settings, &cover_key(window)))?.ok()??;
-        let mut rest = value.strip_prefix(&[SETTING_VERSION])?;
-        let cover: Cover = codec::decode_large(VERSION, take_bytes(&mut rest).ok()?).ok()?;
+        let (stale, mut rest) = split_stale(&value)?;
+        let cover = Cover { stale, ..codec::decode_large(VERSION, take_bytes(&mut rest).ok()?).ok()? };
         let (mut tenants, mut own, mut at) = (take_bytes(&mut rest).ok()?, CoveredTenant::default(), 0);
         while !tenants.is_empty() {
             let (name, stored) = (take_bytes(&mut tenants).ok()?, take_bytes(&mut tenants).ok()?);
@@ -338,7 +342,7 @@ impl Cover {
     /// Returns the stored form. It ends with a Bloom filter of these hashes of labels, so that a window without a label
     /// costs no further read.
     pub(crate) fn encode(&self, tenants: &[(String, CoveredTenant)], labels: &[u32]) -> Vec<u8> {
-        let (mut out, mut filter) = (vec![SETTING_VERSION], vec![0; (labels.len() + 1).min(FILTER_BYTES_MAX)]);
+        let (mut out, mut filter) = (encode_stale(&self.stale), vec![0; (labels.len() + 1).min(FILTER_BYTES_MAX)]);
         for hash in labels {
             filter_bits(*hash, filter.len()).for_each(|(byte, bit)| filter[byte] |= bit);
         }
@@ -352,8 +356,9 @@ impl Cover {
         [out, filter].concat()
     }
 
+    /// Whether the index describes a segment as it is now.
     pub(crate) fn has(&self, segment: &SegmentId) -> bool {
-        self.segments.binary_search(segment).is_ok()
+        self.segments.binary_search(segment).is_ok() && !self.stale.contains(segment)
     }
 
     pub(crate) fn id(&self, extent: &Covered) -> ExtentId {
@@ -400,17 +405,6 @@ pub(crate) fn halves(window: Window, times: Times) -> Halves {
     if first > last { 0 } else { (2 << last) - (1 << first) }
 }
 
-/// Returns the times of each run of consecutive half minutes.
-pub(crate) fn runs_of(window: Window, mut set: Halves) -> impl Iterator<Item = Times> {
-    let start_of = move |half: u32| window.start().as_nanos() + i64::from(half) * HALF_MINUTE;
-    std::iter::from_fn(move || {
-        let start = set.trailing_zeros();
-        let end = start + set.checked_shr(start)?.trailing_ones();
-        set &= Halves::MAX.unbounded_shl(end);
-        Some(Times { first: start_of(start), last: start_of(end) - 1 })
-    })
-}
-
 /// Replaces `counts` with the indexes of bins and the counts in an item of [`IndexPage::Counts`].
 pub(crate) fn take_counts(mut item: &[u8], counts: &mut Vec<(u32, u32)>) -> Option<()> {
     counts.clear();
@@ -441,7 +435,7 @@ thread_local! {
 /// Added to the number of a tenant in the keys of its rollups.
 pub(crate) const ROLLUPS: u32 = 1 << 31;
 /// Readers ignore an index of another version, and the store builds it again.
-pub(crate) const VERSION: u8 = 4;
+pub(crate) const VERSION: u8 = 5;
 /// Maximum size of the filter of labels. Those of a month should fit into the cache of RocksDB.
 const FILTER_BYTES_MAX: usize = 12 << 10;
 /// Number of extents from which a stripe of ids is read faster than a page of each.

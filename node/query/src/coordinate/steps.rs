@@ -192,7 +192,12 @@ impl Steps<'_> {
 
 impl Coordinator {
     /// Asks a node which batches it has.
-    async fn list(&self, node: NodeId, (range, except): (TimeRange, &[NodeId]), brief: &BriefSurvey) -> Listed {
+    pub(crate) async fn list(
+        &self,
+        node: NodeId,
+        (range, except): (TimeRange, &[NodeId]),
+        brief: &BriefSurvey,
+    ) -> Listed {
         let mut answers = Ok(vec![Answer::OtherMembers]);
         if node == self.node || self.seen.borrow().version_with(node) >= Some(6) {
             answers = self.ask(node, Ask::Brief(brief.clone()), self.survey_timeout, None).await;

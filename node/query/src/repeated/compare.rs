@@ -11,9 +11,9 @@ use logmesh_runtime::clock::Clock;
 use logmesh_store::Precision;
 use tracing::debug;
 
+use super::checked::{Checked, repeats_within};
 use super::comparison::{Comparison, Continued, Share, Suspects};
 use super::footprints::Footprints;
-use super::indexed::Indexed;
 use super::messages::{Batches, FOOTPRINTS_MAX, NewsQuery, Stage, Surveyed, SuspectQuery};
 use super::{ENTRIES_MAX, Found, HASHES_MAX, REPEATED_BYTES_MAX, Searched, partials};
 use crate::coordinate::ScanResults;
@@ -25,7 +25,7 @@ use crate::wire::{Outcome, Work};
 /// Adds the repeated entries of `source` to `repeated`.
 pub(super) async fn compare(
     service: &QueryService,
-    Found { scope, is_mirrored, explanation, .. }: &mut Found,
+    Found { scope, explanation, .. }: &mut Found,
     source: &Source,
     repeated: &mut Repeated,
 ) -> Result<Searched, QueryError> {
@@ -34,14 +34,12 @@ pub(super) async fn compare(
     let name = memory.name((&streams, scope.reading.is_gathered, moved, source.text()));
     let (selector, base) = (memory.name(&streams), memory.best(name, source.range()));
     let range = with_future(source.range());
-    // With only some segments, the indexes would make all entries of the others suspects.
-    let indexed = if *is_mirrored { Indexed::read(service, scope, source, range).await } else { None };
     let mut search = Search { service, scope, source, range, explanation, was_complete: false, is_valid: true };
-    let (mut comparison, stage, suspects) = search.suspects(selector, base, indexed).await?;
+    let (mut comparison, stage, suspects) = search.suspects(selector, base).await?;
     search.resolve(&mut comparison, stage, suspects).await?;
     repeated.extend(&comparison.repeated);
     let searched = comparison.skipped.map_or(Searched::All, |(_, why)| why);
-    if search.is_valid && !scope.reading.has_moved() {
+    if search.is_valid && !comparison.is_empty() && !scope.reading.has_moved() {
         memory.keep(name, Arc::new(comparison));
     }
     Ok(searched)
@@ -73,21 +71,27 @@ impl Search<'_> {
         &mut self,
         selector: u64,
         mut base: Arc<Comparison>,
-        mut indexed: Option<Indexed>,
     ) -> Result<(Comparison, Stage, Footprints), QueryError> {
-        let (memory, mut was_outdated) = (&self.service.comparisons, false);
+        let (memory, mut was_outdated, mut has_read) = (&self.service.comparisons, false, false);
         let (mut precision, mut repeats) = (memory.precision(selector), Footprints::default());
         loop {
-            if let Some(indexed) = indexed.take_if(|indexed| base.is_behind(indexed, self.range)) {
-                (base, repeats) = (Arc::new(Comparison::of_indexed(&indexed, self.range)), indexed.repeats);
+            if !base.is_recent_for(self.source.range()) && !std::mem::replace(&mut has_read, true) {
+                let checked = self.checked().await?;
+                if base.is_behind(&checked, self.range) {
+                    base = Arc::new(Comparison::of_checked(&checked, self.range));
+                    (repeats, was_outdated) = (checked.repeats, false);
+                }
             }
             match self.continued(base.clone(), precision).await? {
                 Continued::Outdated(_) if was_outdated => base = Arc::new(Comparison::empty()),
                 Continued::Outdated(rest) => (base, was_outdated) = (Arc::new(rest), true),
                 Continued::Suspects(comparison, Suspects { overlapping, stage, unlisted }) => {
                     let mut is_coarse = precision == Precision::Streams && !overlapping.is_empty();
-                    let more = if is_coarse { Footprints::default() } else { unlisted.union(&repeats) };
-                    let more = self.of_shared_streams(more).await?;
+                    let more = if is_coarse {
+                        Footprints::default()
+                    } else {
+                        self.of_shared_streams(&unlisted, &repeats).await?
+                    };
                     is_coarse |= precision == Precision::Streams && !more.intersection(&unlisted).is_empty();
                     memory.note(selector, precision, is_coarse || stage < Stage::Entries);
                     if !is_coarse {
@@ -103,13 +107,24 @@ impl Search<'_> {
         }
     }
 
-    /// Narrows suspects to the streams that several scans have in their times.
-    async fn of_shared_streams(&mut self, suspects: Footprints) -> Result<Footprints, QueryError> {
-        let Some(range) = suspects.range() else { return Ok(suspects) };
+    async fn checked(&self) -> Result<Checked, QueryError> {
+        let (store, tenants, range) =
+            (self.service.coordinator.local.store.clone(), self.scope.tenants.clone(), self.range);
+        self.service.run_blocking(move || Checked::read(&store, &tenants, range)).await
+    }
+
+    /// Narrows suspects and [`Checked::repeats`] to the streams that several scans have in their times.
+    async fn of_shared_streams(
+        &mut self,
+        suspects: &Footprints,
+        repeats: &Footprints,
+    ) -> Result<Footprints, QueryError> {
+        let Some(range) = suspects.union(repeats).range() else { return Ok(Footprints::default()) };
         let (selector, precision, footprints_max) = (self.source.selector(), Precision::Streams, self.share_max());
         let query = NewsQuery { range, selector, known: Batches::new(), known_range: range, precision, footprints_max };
         let answers = surveyed(self.ask_further(Work::News(Box::new(query))).await?);
-        Ok(self.overlaps(answers).await?.intersection(&suspects))
+        let shared = self.overlaps(answers).await?;
+        Ok(shared.intersection(suspects).union(&repeats_within(repeats, &shared)))
     }
 
     /// Asks the nodes for the footprints that `base` lacks.

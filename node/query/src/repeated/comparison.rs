@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use logmesh_logql::Repeated;
 use logmesh_protocol::segment::Window;
@@ -11,8 +12,8 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_store::Footprint;
 
 use super::Searched;
+use super::checked::Checked;
 use super::footprints::Footprints;
-use super::indexed::Indexed;
 use super::messages::{Batches, SEGMENT_BYTES, SegmentKey, Stage};
 
 /// All entries in `range` that the batches of `shares` have are compared, apart from the skipped ones.
@@ -23,8 +24,10 @@ pub(super) struct Comparison {
     /// Includes `asked`.
     pub(super) range: TimeRange,
     shares: Vec<Share>,
-    /// The batches that indexes had compared when the comparison began.
-    indexed: Arc<Batches>,
+    /// When the nodes were asked. `None` if it has lost batches since.
+    made: Option<Instant>,
+    /// The batches that cross-checks had compared when the comparison began.
+    checked: Arc<Batches>,
     /// The times of their entries, for which the shares have no footprints.
     unlisted: Footprints,
     /// The entries that several shares have.
@@ -63,30 +66,39 @@ impl Comparison {
     /// Returns a comparison of nothing.
     pub(super) fn empty() -> Self {
         let range = TimeRange { start: Timestamp::MIN, end: Timestamp::MIN };
-        let (shares, indexed, unlisted, repeated) = Default::default();
-        Self { asked: range, range, shares, indexed, unlisted, repeated, skipped: None }
+        let (shares, checked, unlisted, repeated) = Default::default();
+        Self { asked: range, range, shares, made: None, checked, unlisted, repeated, skipped: None }
     }
 
-    /// Returns a comparison of the indexed segments, apart from their repeats.
-    pub(super) fn of_indexed(Indexed { segments, .. }: &Indexed, range: TimeRange) -> Self {
-        let times = segments.iter().map(|(.., (first, last))| Footprint::of_times(0, *first, *last)).collect();
-        let indexed = Arc::new(segments.iter().map(|(segment, seqs, _)| (*segment, seqs.clone())).collect());
-        Self { range, indexed, unlisted: Footprints::of(vec![times]), ..Self::empty() }
+    /// Returns a comparison of the checked segments, apart from their repeats.
+    pub(super) fn of_checked(Checked { windows, .. }: &Checked, range: TimeRange) -> Self {
+        let times =
+            windows.iter().map(|(_, it)| Footprint::of_times(0, it.start.as_nanos(), it.end.as_nanos() - 1)).collect();
+        let checked = Arc::new(windows.iter().flat_map(|(batches, _)| batches.clone()).collect());
+        Self { range, checked, unlisted: Footprints::of(vec![times]), ..Self::empty() }
     }
 
-    /// Returns whether a query of `range` has less left to compare if it begins with the indexed segments instead.
-    pub(super) fn is_behind(&self, indexed: &Indexed, range: TimeRange) -> bool {
+    /// Returns whether so little is left for a query of `range` that cross-checks cannot save much.
+    pub(super) fn is_recent_for(&self, range: TimeRange) -> bool {
+        let new = Duration::from_nanos(range.nanos() - common_nanos(self.range, range));
+        self.skipped.is_none() && new <= RECENT && self.made.is_some_and(|made| made.elapsed() <= RECENT)
+    }
+
+    /// Returns whether a query of `range` has less left to compare if it begins with the checked segments instead.
+    pub(super) fn is_behind(&self, checked: &Checked, range: TimeRange) -> bool {
         let (mut known, mut gained) = (self.known(range), 0);
-        for (segment, seqs, (first, last)) in &indexed.segments {
-            let (start, end) = (Timestamp::from_nanos(*first), Timestamp::from_nanos(last.saturating_add(1)));
-            let needed = TimeRange { start: start.max(range.start), end: end.min(range.end) };
+        let segments = checked.windows.iter().flat_map(|(batches, times)| batches.iter().map(move |it| (it, times)));
+        for ((segment, seqs), times) in segments {
+            let needed = TimeRange { start: times.start.max(range.start), end: times.end.min(range.end) };
             let is_skipped = self.skipped.is_some_and(|(skipped, _)| common_nanos(skipped, needed) > 0)
-                && self.indexed.get(segment) != Some(seqs);
+                && self.checked.get(segment) != Some(seqs);
             let own =
                 known.remove(segment).filter(|_| !is_skipped && common_nanos(needed, self.range) == needed.nanos());
             gained += seqs.difference(&own.unwrap_or_default()).len();
         }
-        gained > known.values().map(SeqSet::len).sum()
+        // Fetching a repeat again costs about as much as comparing a batch.
+        let fetched = if self.made.is_some() && self.skipped.is_none() { checked.repeats.len() as u64 } else { 0 };
+        gained > fetched + known.values().map(SeqSet::len).sum::<u64>()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -95,7 +107,7 @@ impl Comparison {
 
     /// Returns the compared batches of the windows that overlap with `range`.
     pub(super) fn known(&self, range: TimeRange) -> Batches {
-        let mut known = if self.is_empty() { Batches::clone(&self.indexed) } else { Batches::new() };
+        let mut known = if self.is_empty() { Batches::clone(&self.checked) } else { Batches::new() };
         for (segment, seqs) in self.shares.iter().flat_map(|share| &share.batches) {
             if is_read(segment, range) {
                 known.entry(*segment).and_modify(|known| *known = known.union(seqs)).or_insert_with(|| seqs.clone());
@@ -106,10 +118,17 @@ impl Comparison {
 
     /// Continues the comparison for other times. `news` has all batches of each scan, but only the footprints that are new.
     pub(super) fn continued(&self, (asked, range): (TimeRange, TimeRange), mut news: Vec<Share>) -> Continued {
-        // An index does not note the equal entries within a block.
-        let is_divided = |segment| news.iter().filter(|share| share.batches.contains_key(segment)).count() > 1;
-        let holds = if self.is_empty() { !self.indexed.keys().any(is_divided) } else { self.align(&mut news) };
-        if !holds {
+        if self.is_empty() {
+            // A cross-check does not note the equal entries within a segment.
+            let mut seen = BTreeSet::new();
+            let checked = news.iter().flat_map(|share| share.batches.keys()).filter(|it| self.checked.contains_key(it));
+            let divided = BTreeSet::from_iter(checked.filter(|segment| !seen.insert(*segment)));
+            if !divided.is_empty() {
+                let mut rest = self.without(&BTreeSet::new());
+                Arc::make_mut(&mut rest.checked).retain(|segment, _| !divided.contains(segment));
+                return Continued::Outdated(rest);
+            }
+        } else if !self.align(&mut news) {
             return Continued::Outdated(Self::empty());
         }
         let moved = self.shares.iter().zip(&news).flat_map(|(old, new)| old.lacking_in(new));
@@ -128,7 +147,8 @@ impl Comparison {
             asked,
             range,
             shares: news,
-            indexed: self.indexed.clone(),
+            made: Some(Instant::now()),
+            checked: self.checked.clone(),
             unlisted: self.unlisted.within(range),
             repeated: self.repeated.filtered(|time| range.contains(time)),
             skipped: self.skipped.filter(|(skipped, _)| common_nanos(*skipped, range) > 0),
@@ -162,7 +182,7 @@ impl Comparison {
         let shares = (footprints + self.unlisted.len()) * size_of::<Footprint>() + size_of_val(&self.shares[..]);
         size_of::<Self>()
             + shares
-            + (self.segment_count() + self.indexed.len()) * SEGMENT_BYTES
+            + (self.segment_count() + self.checked.len()) * SEGMENT_BYTES
             + self.repeated.size_bytes()
     }
 
@@ -184,7 +204,7 @@ impl Comparison {
         let mut shares = self.shares.clone();
         shares.iter_mut().for_each(|share| share.batches.retain(|segment, _| !windows.contains(&segment.window)));
         let repeated = self.repeated.filtered(|time| !windows.contains(&Window::of(time)));
-        Self { shares, repeated, indexed: self.indexed.clone(), unlisted: self.unlisted.clone(), ..*self }
+        Self { shares, made: None, repeated, checked: self.checked.clone(), unlisted: self.unlisted.clone(), ..*self }
     }
 }
 
@@ -216,3 +236,6 @@ fn next_stage(footprint: &Footprint) -> Stage {
         _ => Stage::Entries,
     }
 }
+
+/// Age up to which a comparison is continued in any case. Most rules and dashboards repeat their queries sooner.
+const RECENT: Duration = Duration::from_secs(90);

@@ -73,7 +73,7 @@ impl Footprints {
         Some(TimeRange { start: Timestamp::from_nanos(first), end: Timestamp::from_nanos(last.saturating_add(1)) })
     }
 
-    pub(super) fn union(&self, other: &Self) -> Self {
+    pub(crate) fn union(&self, other: &Self) -> Self {
         let (mut all, mut others) = (Vec::with_capacity(self.len() + other.len()), other.0.iter().peekable());
         let mut add = |next: &Footprint| {
             if !all.last_mut().is_some_and(|last| joins(last, *next)) {
@@ -90,7 +90,7 @@ impl Footprints {
         Self(all)
     }
 
-    pub(super) fn intersection(&self, other: &Self) -> Self {
+    pub(crate) fn intersection(&self, other: &Self) -> Self {
         let (mut all, mut ones, mut others) = (Vec::new(), &self.0[..], &other.0[..]);
         while let ([one, ..], [other, ..]) = (ones, others) {
             if start(one) <= end(other) && start(other) <= end(one) {
@@ -132,7 +132,7 @@ impl Footprints {
     }
 
     /// Returns a set that covers this one with about `count` footprints, and with at least one for each stream.
-    pub(super) fn coarsened(&self, count: usize) -> Self {
+    pub(crate) fn coarsened(&self, count: usize) -> Self {
         let size = self.len().div_ceil(count).max(1);
         Self::covering(self.streams().flat_map(|stream| stream.chunks(size)))
     }

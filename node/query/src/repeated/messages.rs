@@ -6,6 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
 use logmesh_logql::Part;
+use logmesh_protocol::codec;
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
@@ -61,6 +62,42 @@ pub(crate) struct Surveyed {
     pub(crate) entries: u64,
 }
 
+/// A request for a [cross-check](super::checks). It ignores deletions, and compares the segments of a scan with each other.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct CheckQuery {
+    pub(crate) range: TimeRange,
+    pub(crate) step: CheckStep,
+    /// The node stops when it has found more footprints.
+    pub(crate) footprints_max: u64,
+}
+
+/// The footprints that a [`CheckQuery`] asks for. Each stream has the hash that [`CheckAnswer::salt`] describes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum CheckStep {
+    /// The first and last time of each stream in each segment, in all tenants, apart from these batches.
+    News(Batches),
+    /// The same for all batches, in the tenants of the scan.
+    Spans,
+    /// Those of the entries within these encoded footprints, in the tenants of the scan.
+    Suspects(Stage, Bytes),
+}
+
+/// The answer to a [`CheckQuery`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct CheckAnswer {
+    /// The encoded footprints of all segments.
+    pub(crate) all: Bytes,
+    /// Those that several segments have.
+    pub(crate) overlaps: Bytes,
+    /// The number of footprints. If it exceeds [`CheckQuery::footprints_max`], the answer has none.
+    pub(crate) count: u64,
+    /// For [`CheckStep::News`].
+    pub(crate) streams: TenantStreams,
+}
+
+/// For each tenant, the hashes of its streams without and with the label of the tenant.
+pub(crate) type TenantStreams = BTreeMap<String, BTreeMap<u64, u64>>;
+
 /// Batches by their segment.
 pub(crate) type Batches = BTreeMap<SegmentKey, SeqSet>;
 
@@ -76,6 +113,19 @@ impl SegmentKey {
         let mut hasher = DefaultHasher::new();
         segment.to_bytes().hash(&mut hasher);
         Self { window: segment.window, hash: hasher.finish() }
+    }
+}
+
+impl CheckAnswer {
+    /// Returns the number that is XORed with the hashes of a tenant's streams, so that those of all tenants differ.
+    pub(crate) fn salt(tenant: &str) -> u64 {
+        u128::from_le_bytes(codec::digest(tenant.as_bytes())) as u64
+    }
+
+    /// Returns the approximate size in memory.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let streams: usize = self.streams.values().map(BTreeMap::len).sum();
+        self.all.len() + self.overlaps.len() + streams * size_of::<(u64, u64)>()
     }
 }
 

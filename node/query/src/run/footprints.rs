@@ -110,7 +110,7 @@ impl Run<'_> {
         let mut runner = self.runner(&scan)?;
         let read = self.suspect_rows(&wanted, suspects, &mut |rows| {
             let mut others = BTreeSet::from_iter(0..rows.len());
-            visit(rows, suspects, Stage::Entries, |row, _| _ = others.remove(&row));
+            visit(rows, suspects, 0, Stage::Entries, |row, _| _ = others.remove(&row));
             if others.len() < rows.len() {
                 _ = runner.add_rows(&rows.without(&others)).map_err(|error| error.to_string())?;
             }
@@ -127,7 +127,7 @@ impl Run<'_> {
         let counted_max = if query.stage == Stage::Times { HASHES_MAX } else { entries_max };
         let read = self.suspect_rows(wanted, all, &mut |rows| {
             let mut more = Vec::with_capacity(rows.len());
-            visit(rows, all, query.stage, |_, footprint| more.push(footprint));
+            visit(rows, all, 0, query.stage, |_, footprint| more.push(footprint));
             entries += more.len() as u64;
             if entries > entries_max {
                 found.clear();
@@ -176,10 +176,16 @@ impl Suspects for TenantSuspects<'_> {
     }
 }
 
-/// Calls `found` with the index and the footprint of each row that `suspects` cover.
-fn visit(rows: &Rows, suspects: &Footprints, stage: Stage, mut found: impl FnMut(usize, Footprint)) {
+/// Calls `found` with the index and the footprint of each row that `suspects` cover. `salt` is XORed with the stream.
+pub(super) fn visit(
+    rows: &Rows,
+    suspects: &Footprints,
+    salt: u64,
+    stage: Stage,
+    mut found: impl FnMut(usize, Footprint),
+) {
     for stream in &rows.streams {
-        let hash = Repeated::hash_of_stream(&stream.labels);
+        let hash = Repeated::hash_of_stream(&stream.labels) ^ salt;
         let suspects = suspects.of_stream(hash);
         for row in stream.rows.clone() {
             let time = rows.timestamps[row].as_nanos();

@@ -74,7 +74,9 @@ fn split(answer: Answer) -> Vec<Answer> {
         Outcome::Texts(list) => cut(list, |text| text_bytes(text)).into_iter().map(Outcome::Texts).collect(),
         Outcome::Volume(list) => cut(list, VolumeSeries::size_bytes).into_iter().map(Outcome::Volume).collect(),
         Outcome::Patterns(part) => part.split(PART_BYTES).into_iter().map(Outcome::Patterns).collect(),
-        whole @ (Outcome::Samples(_) | Outcome::Export(_) | Outcome::Surveyed(_)) => vec![whole],
+        whole @ (Outcome::Samples(_) | Outcome::Export(_) | Outcome::Surveyed(_) | Outcome::CrossCheck(_)) => {
+            vec![whole]
+        }
         Outcome::Slots(list) => cut(list, Slot::size_bytes).into_iter().map(Outcome::Slots).collect(),
         Outcome::Experiment(list) => cut(list, Piece::size_bytes).into_iter().map(Outcome::Experiment).collect(),
         Outcome::Quality(list) => cut(list, CasePiece::size_bytes).into_iter().map(Outcome::Quality).collect(),

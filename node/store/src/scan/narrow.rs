@@ -71,7 +71,8 @@ impl<'a> Narrower<'a> {
         let (mut index, mut found) =
             (view.window_index(segments.first()?.window, request.tenant)?, Narrowing::default());
         let cover = &index.cover;
-        let is_requested = Vec::from_iter(cover.segments.iter().map(|segment| segments.binary_search(segment).is_ok()));
+        let is_requested =
+            Vec::from_iter(cover.segments.iter().map(|it| cover.has(it) && segments.binary_search(it).is_ok()));
         let mut needed = Vec::from_iter(cover.extents.iter().map(|extent| {
             let (first, last) = (extent.first, extent.last);
             is_requested[extent.segment as usize]
@@ -81,7 +82,7 @@ impl<'a> Narrower<'a> {
         let matched = self.by_labels(&mut index, segments, &mut needed, &mut found)?;
         let (cover, shared) = (&index.cover, matched.as_ref().map_or(index.shared(), |matched| matched.shared));
         if request.counting.is_some() && needed.contains(&true) {
-            found.compared.extend(cover.segments.iter().map(|segment| (*segment, shared)));
+            found.compared.extend(cover.segments.iter().filter(|it| cover.has(it)).map(|segment| (*segment, shared)));
         }
         let streams = matched.map(|matched| matched.numbers);
         let mut sliced = BTreeMap::new();
@@ -101,6 +102,7 @@ impl<'a> Narrower<'a> {
             let times = same.iter().fold((end, start), |(first, last), it| (first.min(it.first), last.max(it.last)));
             found.times.push((cover.id(&same[0]).segment, (times.0.max(start), times.1.min(end))));
         }
+        found.times.retain(|(segment, _)| cover.has(segment));
         Some(Narrowing { segments: Narrowed::with_slices(cover, &needed, sliced), ..found })
     }
 

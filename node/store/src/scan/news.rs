@@ -132,7 +132,10 @@ impl<'a> Collector<'a> {
         // Whether each extent is known, or `None` if it needs no footprints.
         let extents = Vec::from_iter(index.cover.extents.iter().map(|extent| {
             let id = index.cover.id(extent);
-            segments.binary_search(&id.segment).ok().filter(|_| extent.times().overlaps(&range))?;
+            segments
+                .binary_search(&id.segment)
+                .ok()
+                .filter(|_| index.cover.has(&id.segment) && extent.times().overlaps(&range))?;
             let wanted = Some(self.view.wanted(&id, only.get(&id.segment))).filter(|wanted| !wanted.is_empty())?;
             let is_known = known.get(&id.segment).is_some_and(|known| known.is_superset(&wanted));
             (!is_known || !self.is_within_known((extent.first, extent.last))).then_some(is_known)

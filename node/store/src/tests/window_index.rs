@@ -162,12 +162,35 @@ fn a_block_on_a_slow_disk_takes_few_reads() {
 }
 
 #[test]
-fn an_index_ends_with_a_change_of_its_segments_and_with_a_salvage() {
+fn an_index_serves_the_other_segments_while_one_grows_or_moves() {
+    let (world, _) = filled(with(
+        Settings { extent_file_bytes_min: 1, pack_after: Duration::ZERO, ..world().settings },
+        DiskFormat::Seven,
+    ));
+    let check = |expected: [bool; 4]| {
+        let cover = world.store.db().view().window_index(segment(0).window, "default").unwrap().cover;
+        assert_eq!([0, 1, 2, 3].map(|part| cover.has(&segment(part))), expected);
+        KINDS.iter().for_each(|question| compare(&world, question));
+    };
+    world.append(&segment(0), 2, &[BatchRows::plain(7, 0, 1)]);
+    check([false, true, true, true]);
+    world.store.seal(&segment(0), 0..3).unwrap();
+    world.store.seal(&segment(2), 0..2).unwrap();
+    check([false, true, false, true]);
+    index(&world);
+    check([true; 4]);
+    assert!(world.store.db().pack().unwrap() > 0);
+    check([false; 4]);
+    index(&world);
+    check([true; 4]);
+}
+
+#[test]
+fn an_index_ends_with_a_removal_of_records_and_with_a_salvage() {
     let (world, _) = filled(world());
-    world.append(&segment(9), 0, &[BatchRows::plain(0, 0, 1)]);
-    assert!(has_index(&world));
     world.append(&segment(0), 2, &[BatchRows::plain(0, 0, 1)]);
-    assert!(!has_index(&world));
+    erase(&world, &id_of(1));
+    assert!(!has_index(&world), "a stale segment has lost records");
     index(&world);
     mark(&world.directory.path().join("store"), DAMAGED).unwrap();
     let world = world.reopen().0;
@@ -464,10 +487,14 @@ fn store(world: &World, part: u32, rows: impl Iterator<Item = RowOf>) {
 
 /// Returns the streams and half minutes in which the index expects equal entries.
 fn repeats(world: &World) -> BTreeSet<(u64, i64)> {
-    let (request, half) =
-        (StreamRequest { tenant: "default", range: ALWAYS, required: &[] }, |time| (time - at(0)) / 30_000_000_000);
-    let found = world.store.compared(segment(0).window, &[request], &|_, labels| number(labels)).unwrap().repeats;
-    found.iter().flat_map(|it| (half(it.first)..=half(it.last)).map(|half| (it.stream, half))).collect()
+    let (view, mut found) = (world.store.db().view(), BTreeSet::new());
+    let index = view.window_index(segment(0).window, "default").unwrap();
+    let read = index.streams(&index.candidates(&[]).unwrap(), |_, stream| {
+        let number = number(&Labels::from_bytes(stream.labels).unwrap())?;
+        found.extend((0..120).filter(|half| stream.shared >> half & 1 == 1).map(|half| (number, half)));
+        Some(())
+    });
+    read.map(|()| found).unwrap()
 }
 
 fn number(labels: &Labels) -> Option<u64> {
