@@ -1,11 +1,11 @@
-"""Members of Logmesh with three copies, behind a load balancer that gives each push to the next one."""
+"""Members of Logmesh with three copies, behind a load balancer that gives each push to any of them."""
 
 import re
 import secrets
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from itertools import cycle
 from pathlib import Path
+from random import Random
 
 from logmesh import Logmesh
 from system import wait_until
@@ -63,13 +63,14 @@ class Members(Logmesh):
 
 
 def start_balancer(nodes: list[Logmesh]) -> ThreadingHTTPServer:
-    turns = cycle(nodes)
+    # In turns, each of the 50 hosts could always get the same member.
+    choice = Random(1).choice
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
         def do_POST(self) -> None:
-            response, body = next(turns).request(self.path, self.rfile.read(int(self.headers["Content-Length"])))
+            response, body = choice(nodes).request(self.path, self.rfile.read(int(self.headers["Content-Length"])))
             self.send_response_only(response.status)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()

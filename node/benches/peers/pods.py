@@ -203,6 +203,7 @@ def compare_mesh(binary: Path, logs: Cluster, count: int, table: Report) -> None
             system.stop()
     for state in (f"{count} members", "one dead"):
         with closing(start_one()) as one, closing(start_mesh()) as mesh:
+            mesh.settle_fully()
             logs.choose_values(one)
             logs.choose_values(mesh)
             if state == "one dead":
