@@ -179,6 +179,7 @@ fn an_index_serves_the_other_segments_while_one_grows_or_moves() {
     check([false, true, false, true]);
     index(&world);
     check([true; 4]);
+    world.store.db().scattered.lock().marks.clear();
     assert!(world.store.db().pack().unwrap() > 0);
     check([false; 4]);
     index(&world);
