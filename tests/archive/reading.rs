@@ -56,6 +56,28 @@ fn archived_hours_give_the_answers_of_hours_on_the_nodes() {
     assert!(refused.status == 400 && refused.text().contains("query.scanned_bytes_max"), "{}", refused.text());
 }
 
+#[test]
+fn retried_entries_count_once_while_their_hours_move_to_the_archive() {
+    let (_turn, directory) = (Weight::Heavy.turn(), TempDir::new().unwrap());
+    let location = directory.path().join("archive");
+    let sample = &Sample::empty(3, &[("LOGMESH_ARCHIVE_LOCATION", location.to_str().unwrap())]);
+    HOURS.into_iter().for_each(|hour| (0..3).for_each(|at| sample.push(at, COLD, hour, 0..50)));
+    std::thread::scope(|scope| {
+        let dropping = &scope.spawn(|| sample.wait_dropped());
+        let watch = |at: usize| {
+            while !dropping.is_finished() {
+                let (count, reply) = sample.count(at, COLD);
+                assert!(count == 300 || !reply.is_complete(), "{count}");
+            }
+        };
+        std::thread::scope(|scope| (0..6).for_each(|at| _ = scope.spawn(move || watch(at % 3))));
+    });
+    let count = eventually(SHORT_TIMEOUT, "the answer is complete", || {
+        Some(sample.count(0, COLD)).filter(|it| it.1.is_complete())
+    });
+    assert_eq!(count.0, 300);
+}
+
 /// Checks that node `at` gives the same answers for both tenants.
 fn compare(sample: &Sample, at: usize) {
     let id = format!(r#"{ALL} |= "{}""#, sample::id(HOURS[2], 7));

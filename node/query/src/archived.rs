@@ -4,6 +4,7 @@
 //! rounds of whole windows, in the direction of the query. So its memory is limited, and a log query ends when it has enough.
 
 mod inventory;
+mod moves;
 mod outage;
 mod ranges;
 mod round;
@@ -16,13 +17,15 @@ use logmesh_bucket::Bucket;
 use logmesh_logql::Partial;
 use logmesh_protocol::archive::{Hour, Offloaded};
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::query::{MissingInArchive, Remainder};
+use logmesh_protocol::query::{MissingInArchive, Remainder, ScanOrder};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::clock::Clock;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::inventory::WindowObjects;
+pub(super) use self::moves::ArchiveMoves;
+use self::moves::NodeReads;
 pub(super) use self::outage::{LastFailure, Outage};
 use self::ranges::PATIENCE;
 pub(super) use self::ranges::RangeReader;
@@ -40,6 +43,8 @@ pub(super) struct Rest<'a> {
     pub(super) work: &'a Work,
     pub(super) admitted: &'a Admitted,
     pub(super) remainder: Remainder,
+    /// The orders of the nodes, if the reading is steady.
+    pub(super) orders: &'a BTreeMap<NodeId, ScanOrder>,
     /// The nodes that can scan objects, in order.
     pub(super) readers: Vec<NodeId>,
     /// When the answer is due, even if it is incomplete.
@@ -73,6 +78,11 @@ impl Coordinator {
             note(results, "this node does not know yet which hours are in the archive; query again in a moment");
         }
         let windows = wanted_windows(&rest, offloaded.hours);
+        if let Some(moves) = &rest.scope.reading.archive {
+            let assigned = rest.orders.values().flat_map(|order| &order.assigned).map(|(id, _)| *id).collect();
+            let reads = NodeReads { range: rest.work.range(), remainder: rest.remainder.clone(), assigned };
+            moves.lock().add_reads(reads, windows.iter().map(|it| it.window));
+        }
         if windows.first().is_none_or(|next| has_enough(rest.work, &results.outcomes, next.window)) {
             return Ok(());
         }

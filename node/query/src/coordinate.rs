@@ -160,7 +160,7 @@ impl Coordinator {
                     results.completeness = completeness;
                     if let Some(readers) = results.readers.take() {
                         let (work, admitted, remainder) = (&work, &admitted, query.take_remainder());
-                        let rest = Rest { scope, work, admitted, remainder, readers, deadline };
+                        let rest = Rest { scope, work, admitted, remainder, orders: &last_orders, readers, deadline };
                         Box::pin(self.add_archive(rest, &mut results)).await?;
                         results.explanation.seconds.scan += began.elapsed().as_secs_f64();
                     }

@@ -20,6 +20,7 @@ mod spans;
 mod unshared;
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use logmesh_api::explain::Explanation;
 use logmesh_logql::{Part, Partial, Repeated, Source};
@@ -108,15 +109,17 @@ pub(super) async fn search_and_scan(
     part: &Part,
     work: Work,
 ) -> Result<(Option<Rows>, ScanResults), QueryError> {
-    for attempt in 1..=ATTEMPTS_MAX {
+    let began = Instant::now();
+    for attempt in 1..=QUICK_ATTEMPTS_MAX {
+        let is_last = attempt == QUICK_ATTEMPTS_MAX || attempt >= ATTEMPTS_MAX && began.elapsed() > QUICK;
         // A slow node may cost one attempt, so that the others remain for records that move.
         let moving = if attempt == 1 { Moving::Restarts } else { Moving::Forbidden };
         let found = repeated(service, &scope.moving(moving), part).await;
-        if found.scope.reading.has_moved() && attempt < ATTEMPTS_MAX {
+        if found.scope.reading.has_moved() && !is_last {
             continue;
         }
         let mut results = service.scan(&found.scope.moving(Moving::Compares), work.clone()).await?;
-        if !results.reading.has_moved() || attempt == ATTEMPTS_MAX {
+        if !results.reading.has_moved() || is_last {
             found.warn(&results.sharing, &mut results.completeness);
             results.explanation.add_reads(&found.explanation);
             compare_parts(service, scope, part, &mut results).await;
@@ -280,6 +283,9 @@ const TOO_MANY_ENTRIES: &str = "the nodes have too many entries to compare, so a
 const NOT_COMPARED: &str = "the nodes could not compare their entries, so those that were sent twice may count twice";
 /// Maximum times that a query searches and scans while batches move.
 const ATTEMPTS_MAX: u32 = 3;
+/// The same within this time. Nodes drop the segments of an archived hour one after the other.
+const QUICK_ATTEMPTS_MAX: u32 = 16;
+const QUICK: Duration = Duration::from_secs(10);
 /// Maximum entries to fetch with one scan. A guess: about 20 MB of lines.
 const ENTRIES_MAX: u32 = 100_000;
 /// Size of the repeated entries of an aggregation above which no further ones are fetched.

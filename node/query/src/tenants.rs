@@ -13,7 +13,7 @@ use logmesh_protocol::rows::Rows;
 use logmesh_protocol::selection::Required;
 use parking_lot::Mutex;
 
-use super::archived::LastFailure;
+use super::archived::{ArchiveMoves, LastFailure};
 use super::pacing::Pacing;
 
 /// The streams that a query may read.
@@ -48,17 +48,20 @@ pub(super) struct Reading {
     pub(super) is_gathered: bool,
     /// Set if the scans must read each batch on the same node. Clones share it.
     pub(super) sources: Option<Arc<Mutex<Sources>>>,
+    /// The same for the batches that nodes leave to the archive.
+    pub(super) archive: Option<Arc<Mutex<ArchiveMoves>>>,
 }
 
 impl Reading {
     /// Returns a reading whose scans keep to the nodes of the first one.
     pub(super) fn steady(is_gathered: bool) -> Self {
-        Self { is_gathered, sources: Some(Arc::default()) }
+        Self { is_gathered, sources: Some(Arc::default()), archive: Some(Arc::default()) }
     }
 
     /// Returns whether two scans may have read a batch on different nodes, although they should not.
     pub(super) fn has_moved(&self) -> bool {
         self.sources.as_ref().is_some_and(|sources| sources.lock().has_moved())
+            || self.archive.as_ref().is_some_and(|moves| moves.lock().has_moved)
     }
 }
 

@@ -46,7 +46,10 @@ impl WindowObjects {
 
     /// Returns how the nodes share the window.
     pub(super) fn division(&self, scope: &Scope) -> Division {
-        Division::new(self.window, self.objects.len(), if scope.reading.is_gathered { 0 } else { self.bytes() })
+        let division =
+            Division::new(self.window, self.objects.len(), if scope.reading.is_gathered { 0 } else { self.bytes() });
+        scope.reading.archive.iter().for_each(|moves| moves.lock().add_division(self.window, division));
+        division
     }
 }
 
