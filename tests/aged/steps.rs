@@ -89,6 +89,15 @@ fn kill(site: &mut Site) -> Outcome {
 /// The measured time includes that of the scrub.
 fn idle(site: &mut Site) -> Outcome {
     let targets = std::mem::take(&mut *site.targets.lock());
+    for node in site.nodes.iter().filter(|_| !is_baseline()) {
+        // The whole month can take longer than one wait.
+        for tenths in 1..=10 {
+            wait(|| {
+                let count = node.client().metric(CROSS_CHECKED).unwrap_or(0.0) as u64;
+                require(count >= site.month.batches() * tenths / 10, format!("{count} batches are cross-checked"))
+            })?;
+        }
+    }
     sleep(IDLE_AFTER);
     let before = Vec::from_iter(site.nodes.iter().map(Node::cpu_seconds));
     sleep(IDLE_TIME);
@@ -220,4 +229,5 @@ const IDLE_AFTER: Duration = Duration::from_secs(5);
 const IDLE_TIME: Duration = Duration::from_secs(60);
 const UNSUMMARIZED: &str = "logmesh_store_unsummarized_segments";
 const UNINDEXED: &str = "logmesh_store_unindexed_hours";
+const CROSS_CHECKED: &str = "logmesh_query_cross_checked_batches";
 const DROPPED: &str = "logmesh_dropped_segments_total";
