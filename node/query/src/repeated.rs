@@ -283,7 +283,7 @@ const TOO_MANY_ENTRIES: &str = "the nodes have too many entries to compare, so a
 const NOT_COMPARED: &str = "the nodes could not compare their entries, so those that were sent twice may count twice";
 /// Maximum times that a query searches and scans while batches move.
 const ATTEMPTS_MAX: u32 = 3;
-/// The same within this time. Nodes drop the segments of an archived hour one after the other.
+/// Maximum attempts while the query is younger than `QUICK`. Nodes drop the segments of an archived hour one after the other.
 const QUICK_ATTEMPTS_MAX: u32 = 16;
 const QUICK: Duration = Duration::from_secs(10);
 /// Maximum entries to fetch with one scan. A guess: about 20 MB of lines.

@@ -183,7 +183,7 @@ impl Checker<'_> {
 
 /// Time between two rounds. A query compares the entries of about two rounds itself.
 const PAUSE: Duration = Duration::from_secs(15);
-/// A round asks all nodes, so the pause grows by its length with each this many.
+/// Number of nodes that add one more pause between rounds, because a round asks all nodes.
 const NODES_PER_PAUSE: u32 = 100;
 /// Stored size of one copy of all records below which queries compare all entries themselves.
 const MESH_BYTES_MIN: u64 = 1 << 20;

@@ -176,7 +176,7 @@ fn failed(why: &str) -> QueryError {
 
 /// Maximum footprints that are merged at once.
 const SLICE_FOOTPRINTS_MAX: u64 = FOOTPRINTS_MAX / 2;
-/// A node may return one of this many parts of them in any case, because often only a few nodes share streams.
+/// Maximum shares into which that limit is divided, because often only a few nodes share streams.
 const SHARES_MAX: u64 = 4;
 /// A shorter slice is not divided.
 const SLICE_MIN: Duration = Duration::from_millis(10);

@@ -46,7 +46,7 @@ pub struct SentCheck {
     bytes: Bytes,
 }
 
-/// Of two cross-checks of a window, nodes keep the one with the greater revision.
+/// Orders the cross-checks of a window. A node keeps the one with the highest revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Revision {
     number: u64,

@@ -62,7 +62,7 @@ pub(crate) struct Surveyed {
     pub(crate) entries: u64,
 }
 
-/// A request for a [cross-check](super::checks). It ignores deletions, and compares the segments of a scan with each other.
+/// A request for a [cross-check](super::checks). It includes deleted entries, and compares the segments of a scan with each other.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct CheckQuery {
     pub(crate) range: TimeRange,
