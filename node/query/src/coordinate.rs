@@ -17,6 +17,7 @@ use logmesh_protocol::query::{Completeness, Effort, Peers, Query, ScanOrder, Spl
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
+use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_runtime::shared_settings::SharedSettings;
@@ -170,7 +171,7 @@ impl Coordinator {
                     }
                     locked_out.note_in(&mut results.completeness);
                     results.note_releases(&self.seen.borrow(), &work);
-                    results.note_sources(scope, &query, last_orders);
+                    results.note_sources(scope, work.range(), &query, last_orders);
                     let explanation = for_client(results.explanation, scope, &work);
                     return Ok(ScanResults { explanation, admitted: Some(admitted), ..results });
                 }
@@ -425,13 +426,13 @@ impl ScanResults {
     }
 
     /// Notes which nodes have read which batches, so that further scans can do the same.
-    fn note_sources(&mut self, scope: &Scope, query: &Query, orders: BTreeMap<NodeId, ScanOrder>) {
+    fn note_sources(&mut self, scope: &Scope, range: TimeRange, query: &Query, orders: BTreeMap<NodeId, ScanOrder>) {
         self.reading = scope.reading.clone();
         if !self.moved.is_empty() {
             self.reading.sources.get_or_insert_default();
         }
         if let Some(sources) = &self.reading.sources {
-            sources.lock().add(orders, query.splits(), scope.pacing.moving == Moving::Compares);
+            sources.lock().add(range, orders, query.splits(), scope.pacing.moving == Moving::Compares);
         }
         if self.reading.has_moved() {
             self.completeness.note_unsure(MOVED);

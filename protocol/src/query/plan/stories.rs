@@ -117,7 +117,7 @@ fn later_scans_of_a_query_read_the_same_holder_or_notice_the_move() {
         let story = story.holds(1, segment(0, 0), seqs(0, held[0]), 1).holds(2, segment(0, 0), seqs(0, held[1]), 2);
         let scans = story.assign().scans;
         let order = |(node, assigned)| (node, crate::query::ScanOrder { own: None, assigned });
-        earlier.add(scans.clone().into_iter().map(order).collect(), &BTreeMap::new(), false);
+        earlier.add(RANGE, scans.clone().into_iter().map(order).collect(), &BTreeMap::new(), false);
         ([1, 2].map(|node| scans.get(&id(node)).map_or(0, |parts| parts[0].1.len())), earlier.has_moved())
     };
     assert_eq!(scan([5, 4]), ([5, 0], false));

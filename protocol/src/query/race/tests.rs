@@ -136,7 +136,7 @@ fn a_window_moves_whole_or_not_at_all_if_it_must_not_be_divided() {
 fn later_scans_of_a_query_keep_its_parts() {
     let mut mesh = Mesh { copied: [10, 9], ..Mesh::new() };
     assert_eq!(mesh.run(STARVED, HEALTHY).0, [0, 40, 0]);
-    mesh.sources.add(BTreeMap::new(), &mesh.last, false);
+    mesh.sources.add(TimeRange { start: Timestamp::MIN, end: Timestamp::MAX }, BTreeMap::new(), &mesh.last, false);
     (mesh.copied, mesh.now) = ([10, 10], mesh.now + Duration::from_secs(60));
     assert_eq!(mesh.run(HEALTHY, HEALTHY).0, [0, 40, 0]);
 }
