@@ -8,7 +8,8 @@ use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
 use super::{SECOND, SHOP_IN_URL, get, list};
-use crate::harness::{Client, LONG_TIMEOUT, Mesh, Weight, eventually, now_nanos, size_from_env};
+use crate::erasure::{delete, is_erased, wait_status};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Node, Weight, eventually, now_nanos, size_from_env};
 
 /// A stream, a time and a line.
 type Entry = (u64, u64, String);
@@ -158,6 +159,30 @@ fn any_pushes_and_retries_count_once() {
         // A new filter has no earlier comparison.
         model.check(0, (end, seconds), &PADDING[..=step as usize / 3]);
     }
+}
+
+#[test]
+fn an_erasure_removes_the_times_of_its_entries_from_the_cross_checks() {
+    let _turn = Weight::Light.turn();
+    let mut model = Model::start(SEAL_SOON);
+    let runs = [1, 2].map(|pod| model.run(pod, [pod * 1_234_567, pod * 7_654_321].into_iter()));
+    (0..2).for_each(|node| model.push(node, &runs.concat()));
+    model.fill();
+    model.wait_cross_checked();
+    let has_repeat = |node: &Node, run: &[Entry]| {
+        let times = &logmesh_base::codec::encode(0, &(run[0].1 as i64, run[1].1 as i64))[1..];
+        let files = glob::glob(&format!("{}/**/*", node.plan.data.display())).unwrap().flatten();
+        files.flat_map(std::fs::read).any(|bytes| bytes.windows(times.len()).any(|part| part == times))
+    };
+    let counts = || runs.each_ref().map(|run| model.mesh.nodes.iter().filter(|node| has_repeat(node, run)).count());
+    assert_eq!(counts(), [3, 3]);
+
+    delete(&model.mesh.nodes[0], r#"{pod="1"} --since 1d --now --yes"#, "").unwrap();
+    wait_status(&model.mesh.nodes[0], is_erased);
+    assert_eq!(counts()[0], 0);
+    eventually(LONG_TIMEOUT, "the hour is cross-checked again", || (counts() == [0, 3]).then_some(()));
+    model.entries.retain(|(pod, ..)| *pod != 1);
+    model.check(1, (60, 100), "");
 }
 
 impl Model {

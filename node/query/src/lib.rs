@@ -71,6 +71,7 @@ pub use mask::{ALL_FIELDS, Deleted, Masks, Quoted, Texts, conceal, read_query};
 pub use matching::Watched;
 pub use overview::StreamSet;
 pub use pacing::{Awaited, Pacer};
+pub use repeated::clean_cross_checks;
 pub use service::{Cost, Evaluated, QueryService};
 pub use slices::{Progress, Slice, Sliced, Slices};
 pub use tail::{Dropped, FOLLOWERS_MAX, Feed, Follow, MeshTail, TailEvent};

@@ -119,6 +119,14 @@ impl Masks {
         self.erasures.keys().copied().collect()
     }
 
+    /// Returns each erasure with the tenants and the times of the records that it may remove.
+    pub(crate) fn erased_times(&self) -> impl Iterator<Item = (DeletionId, &str, TimeRange)> {
+        let all = self.erasures.iter();
+        all.flat_map(|(id, (tenant, rule, quotes))| {
+            [(*id, tenant.as_str(), rule.time), (*id, ALERTS_TENANT, quotes.time)]
+        })
+    }
+
     /// Returns whether there is any erasure.
     pub fn has_erasures(&self) -> bool {
         !self.erasures.is_empty()

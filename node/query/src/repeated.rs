@@ -32,6 +32,7 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::announce::FOOTPRINTS;
 use tracing::debug;
 
+pub use self::checks::clean_cross_checks;
 pub(super) use self::checks::{SavedChecks, SentCheck};
 pub(super) use self::comparison::common_nanos;
 pub(super) use self::comparisons::Comparisons;

@@ -5,7 +5,8 @@ use logmesh_protocol::query::overlaps;
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
-use logmesh_query::Masks;
+use logmesh_query::{Masks, clean_cross_checks};
+use logmesh_runtime::clock::Clock;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_store::{Erased, Erasure, PurgeError, Reach, Store};
 use tracing::{info, warn};
@@ -70,6 +71,7 @@ impl Erasing<'_> {
 
     fn clean_and_purge(&self, erasures: &[Reach]) -> Result<(), PurgeError> {
         if !self.store.has_purged(erasures)? {
+            clean_cross_checks(self.store, self.masks, Clock::timestamp())?;
             clean_settings(self.store, self.mesh, self.masks)?;
         }
         self.store.purge(erasures)

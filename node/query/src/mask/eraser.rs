@@ -22,7 +22,7 @@ use super::Mask;
 #[derive(Debug)]
 pub struct Eraser {
     /// The records to remove, by their tenants.
-    pub(super) removed: BTreeMap<String, Mask>,
+    pub(crate) removed: BTreeMap<String, Mask>,
     /// The texts to blank in the reserved tenants.
     pub(super) blanked: Mask,
 }

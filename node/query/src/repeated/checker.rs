@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use tracing::{debug, warn};
 
 use super::checking::{Holders, extend};
-use super::checks::{CrossCheck, SavedChecks};
+use super::checks::{AGE_MAX, CrossCheck, SavedChecks};
 use crate::error::QueryError;
 use crate::older::has_node_before;
 use crate::service::QueryService;
@@ -105,7 +105,8 @@ impl Checker<'_> {
         let asked = peer.map(|peer| self.service.coordinator.ask_once(peer, Ask::CrossChecks(saved.clone(), oldest)));
         let answer = OptionFuture::from(asked).await.flatten();
         let newer = if let Some(Answer::CrossChecks(newer)) = answer { newer } else { Vec::new() };
-        self.with_store(move |store| saved.update(store, newer, oldest)).await?.map_err(QueryError::invalid)
+        let deleted = self.service.coordinator.local.deleted.clone();
+        self.with_store(move |store| saved.update(store, &deleted, newer, oldest)).await?.map_err(QueryError::invalid)
     }
 
     fn note_due(&mut self, sizes: BTreeMap<Window, u64>, oldest: Window, current: Window) {
@@ -166,7 +167,9 @@ impl Checker<'_> {
     async fn check(&self, window: Window, holders: &Holders) -> Result<(), QueryError> {
         let known = self.with_store(move |store| CrossCheck::read(store, window)).await?.unwrap_or_default();
         let Some(check) = extend(self.service, window, holders, known).await? else { return Ok(()) };
-        if let Err(error) = self.with_store(move |store| SavedChecks::read(store).add(store, window, &check)).await? {
+        let deleted = self.service.coordinator.local.deleted.clone();
+        let save = move |store: &Store| SavedChecks::read(store).add(store, &deleted, window, &check);
+        if let Err(error) = self.with_store(save).await? {
             warn!(%error, "cannot save the cross-check of an hour");
         }
         Ok(())
@@ -187,8 +190,6 @@ const PAUSE: Duration = Duration::from_secs(15);
 const NODES_PER_PAUSE: u32 = 100;
 /// Stored size of one copy of all records below which queries compare all entries themselves.
 const MESH_BYTES_MIN: u64 = 1 << 20;
-/// Older windows have no cross-checks.
-const AGE_MAX: Duration = Duration::from_hours(400 * 24);
 /// Number of older windows that become due in each round. A month then takes half an hour.
 const SWEPT_WINDOWS: u32 = 6;
 /// Maximum windows of one survey.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
@@ -30,6 +31,12 @@ pub(super) async fn extend(
     holders: &Holders,
     mut check: CrossCheck,
 ) -> Result<Option<CrossCheck>, QueryError> {
+    let masks = service.coordinator.local.deleted.borrow().masks.clone();
+    if check.has_erased(&masks) {
+        check = CrossCheck::default();
+    }
+    check.erasures = masks.erased_times().filter(|(.., time)| window.overlaps(time)).map(|(id, ..)| id).collect();
+    check.erasures.dedup();
     let mut changed = holders.clone();
     changed
         .retain(|id, (_, seqs)| !check.batches.get(&SegmentKey::of(id)).is_some_and(|known| known.is_superset(seqs)));
@@ -39,7 +46,8 @@ pub(super) async fn extend(
         return Ok(None);
     }
     let known = std::mem::replace(&mut check.batches, batches);
-    let mut checking = Checking { service, holders: &changed, streams: TenantStreams::new() };
+    let mut checking =
+        Checking { service, holders: &changed, streams: TenantStreams::new(), erasures: check.erasures.clone() };
     let whole = TimeRange { start: window.start(), end: window.end() };
     let news = checking.ask(whole, CheckStep::News(known)).await?.ok_or_else(|| failed("too many streams"))?;
     (checking.holders, checking.streams) = (holders, news.streams);
@@ -58,6 +66,7 @@ struct Checking<'a> {
     holders: &'a Holders,
     /// The streams of the new batches.
     streams: TenantStreams,
+    erasures: Vec<DeletionId>,
 }
 
 /// The answers of all nodes.
@@ -83,6 +92,8 @@ impl Checking<'_> {
                     length /= 4;
                     continue;
                 }
+                // Spans include erased entries.
+                None if !self.erasures.is_empty() => return Err(failed("too many entries")),
                 None => self.add(check, &slice),
                 Some((equal, has_room)) => {
                     self.add(check, &equal);
@@ -123,7 +134,7 @@ impl Checking<'_> {
         let mut shares = BTreeMap::<NodeId, Vec<_>>::new();
         self.holders.iter().for_each(|(id, (node, seqs))| shares.entry(*node).or_default().push((*id, seqs.clone())));
         let footprints_max = SLICE_FOOTPRINTS_MAX / (shares.len() as u64).min(SHARES_MAX);
-        let query = CheckQuery { range, step, footprints_max };
+        let query = CheckQuery { range, step, footprints_max, erasures: self.erasures.clone() };
         let answers = try_join_all(shares.into_iter().map(|(node, assigned)| self.ask_node(node, assigned, &query)));
         let answers = timeout(TIMEOUT, answers).await.map_err(|_| QueryError::TimedOut(TIMEOUT))??;
         let fit = |parts: u64| {

@@ -1,19 +1,25 @@
 //! Cross-checks, and how a node saves them. A cross-check says where the segments of a window have equal entries.
 //!
 //! It names the batches that it has compared, and batches do not change. So it stays true on every node, wherever the batches
-//! are and whatever is deleted. Queries compare all other batches themselves.
+//! are and whatever is deleted. Queries compare all other batches themselves. Its repeats would show when a stream had erased
+//! entries, so a node keeps none that were found before their erasure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use logmesh_protocol::codec;
+use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::TimeRange;
-use logmesh_store::{Store, WriteError};
+use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_store::{PurgeError, Store, WriteError};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
 use super::messages::Batches;
+use crate::mask::{Deleted, Masks};
 
 /// No two segments of `batches` have the same entry outside `repeats`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -23,12 +29,14 @@ pub(super) struct CrossCheck {
     pub(super) range: Option<TimeRange>,
     /// By tenant.
     pub(super) repeats: BTreeMap<String, Vec<Repeat>>,
+    /// The erasures whose entries have caused none of the repeats.
+    pub(super) erasures: Vec<DeletionId>,
 }
 
 /// Times at which several segments may have the same entry of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Repeat {
-    /// The low bits of the stream's hash, without and with the label of its tenant. They outlive an erasure, so they are few.
+    /// The low bits of the stream's hash, without and with the label of its tenant.
     pub(super) stream: (u16, u16),
     pub(super) first: i64,
     pub(super) last: i64,
@@ -57,6 +65,15 @@ impl CrossCheck {
     /// Returns the cross-check of a window, if the store has a readable one.
     pub(super) fn read(store: &Store, window: Window) -> Option<Self> {
         codec::decode_large(VERSION, &store.setting(&key(window)).ok()??).ok()
+    }
+
+    /// Returns whether an erased entry may have caused a repeat.
+    pub(super) fn has_erased(&self, masks: &Masks) -> bool {
+        let mut later = masks.erased_times().filter(|(id, ..)| !self.erasures.contains(id));
+        later.any(|(_, tenant, time)| {
+            let mut repeats = self.repeats.get(tenant).into_iter().flatten();
+            repeats.any(|it| time.overlaps(Timestamp::from_nanos(it.first), Timestamp::from_nanos(it.last)))
+        })
     }
 
     /// Adds repeats of a tenant. Joins those of a stream that are close, and further ones while they are too many.
@@ -114,25 +131,61 @@ impl SavedChecks {
     }
 
     /// Saves a cross-check that this node has made.
-    pub(super) fn add(mut self, store: &Store, window: Window, check: &CrossCheck) -> Result<(), WriteError> {
+    pub(super) fn add(
+        mut self,
+        store: &Store,
+        deleted: &watch::Receiver<Deleted>,
+        window: Window,
+        check: &CrossCheck,
+    ) -> Result<(), WriteError> {
         let number = self.0.get(&window).map_or(0, |revision| revision.number + 1);
         let revision = Revision { number, batches: batch_count(&check.batches) };
-        self.update(store, vec![SentCheck { window, revision, bytes: codec::encode(VERSION, check).into() }], Window(0))
+        self.update(
+            store,
+            deleted,
+            vec![SentCheck { window, revision, bytes: codec::encode(VERSION, check).into() }],
+            Window(0),
+        )
     }
 
     /// Saves cross-checks, and deletes those before `oldest`.
-    pub(super) fn update(&mut self, store: &Store, newer: Vec<SentCheck>, oldest: Window) -> Result<(), WriteError> {
+    pub(super) fn update(
+        &mut self,
+        store: &Store,
+        deleted: &watch::Receiver<Deleted>,
+        newer: Vec<SentCheck>,
+        oldest: Window,
+    ) -> Result<(), WriteError> {
         let expired = Vec::from_iter(self.0.extract_if(..oldest, |_, _| true));
         if expired.is_empty() && newer.is_empty() {
             return Ok(());
         }
         expired.iter().try_for_each(|(window, _)| store.put_setting(&key(*window), &[]))?;
+        let _saving = SAVING.lock();
+        let masks = deleted.borrow().masks.clone();
         for SentCheck { window, revision, bytes } in newer {
-            store.put_setting(&key(window), &bytes)?;
+            store.put_setting(&key(window), if may_keep(&bytes, &masks) { &bytes } else { &[] })?;
             self.0.insert(window, revision);
         }
         store.put_setting(LIST, &codec::encode(VERSION, self))
     }
+}
+
+/// Deletes the saved cross-checks that may have traces of erased entries. The job makes them again.
+pub fn clean_cross_checks(store: &Store, masks: &Masks, now: Timestamp) -> Result<(), PurgeError> {
+    let _saving = SAVING.lock();
+    // After a crash, the list can lack a cross-check.
+    let possible = Window::of(now.saturating_sub(AGE_MAX)).0..=Window::of(now).0 + 1;
+    for window in possible.map(Window).chain(SavedChecks::read(store).0.into_keys()).collect::<BTreeSet<_>>() {
+        if store.setting(&key(window))?.is_some_and(|bytes| !bytes.is_empty() && !may_keep(&bytes, masks)) {
+            store.put_setting(&key(window), &[])?;
+        }
+    }
+    Ok(())
+}
+
+fn may_keep(bytes: &[u8], masks: &Masks) -> bool {
+    codec::decode_large::<CrossCheck>(VERSION, bytes).is_ok_and(|check| !check.has_erased(masks))
 }
 
 pub(super) fn batch_count(batches: &Batches) -> u64 {
@@ -143,10 +196,14 @@ fn key(window: Window) -> String {
     format!("{LIST}/{}", window.0)
 }
 
+/// Ensures that a save either knows an erasure, or ends before its cleaning begins.
+static SAVING: Mutex<()> = Mutex::new(());
+/// Older windows have no cross-checks.
+pub(super) const AGE_MAX: Duration = Duration::from_hours(400 * 24);
 /// The key of the list among the store's settings.
 const LIST: &str = "cross-checks";
 /// Nodes ignore cross-checks of another version, and make them again.
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 /// Repeats that are at most this far apart are always joined.
 const GAP_NANOS: i64 = 5_000_000_000;
 /// Maximum repeats of a tenant in a window, unless more streams have one. They take 0.8 MB.
@@ -176,10 +233,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let [one, other] =
             ["a", "b"].map(|name| Store::open(&directory.path().join(name), Default::default()).unwrap().0);
-        let add = |window| SavedChecks::read(&one).add(&one, Window(window), &CrossCheck::default()).unwrap();
+        let deleted = &watch::channel(Deleted::default()).1;
+        let add = |window| SavedChecks::read(&one).add(&one, deleted, Window(window), &CrossCheck::default()).unwrap();
         let fetch = |oldest| {
             let newer = SavedChecks::read(&one).newer_than(&one, &SavedChecks::read(&other), Window(oldest));
-            SavedChecks::read(&other).update(&other, newer.clone(), Window(oldest)).unwrap();
+            SavedChecks::read(&other).update(&other, deleted, newer.clone(), Window(oldest)).unwrap();
             Vec::from_iter(newer.iter().map(|check| check.window.0))
         };
         (1..5).for_each(add);

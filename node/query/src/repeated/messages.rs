@@ -7,6 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use bytes::Bytes;
 use logmesh_logql::Part;
 use logmesh_protocol::codec;
+use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
@@ -67,6 +68,8 @@ pub(crate) struct Surveyed {
 pub(crate) struct CheckQuery {
     pub(crate) range: TimeRange,
     pub(crate) step: CheckStep,
+    /// Their entries are no suspects. A node fails if it does not know one of them.
+    pub(crate) erasures: Vec<DeletionId>,
     /// The node stops when it has found more footprints.
     pub(crate) footprints_max: u64,
 }

@@ -1,4 +1,5 @@
-//! The part of a node in a cross-check. It reads the records of all tenants, including deleted ones, and returns no text.
+//! The part of a node in a cross-check. It reads the records of all tenants, and returns no text. It includes deleted
+//! records until their erasure is ordered, because a deletion can be cancelled.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -9,10 +10,11 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::LineText;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
-use logmesh_store::{Footprint, NewsRequest, Precision, ReadError, ScanRequest, StreamRequest, Suspects};
+use logmesh_store::{Footprint, Hiding, NewsRequest, Precision, ReadError, ScanRequest, StreamRequest, Suspects};
 
 use super::footprints::visit;
 use super::{ReadStats, Run, interrupted};
+use crate::mask::Mask;
 use crate::repeated::{Batches, CheckAnswer, CheckQuery, CheckStep, Footprints, SegmentKey, Stage};
 use crate::tenants::tagged;
 use crate::wire::{Outcome, Scanned, unreadable};
@@ -32,7 +34,8 @@ impl Run<'_> {
             CheckStep::News(_) | CheckStep::Spans => Footprints::default(),
         };
         let (lists, answer, read, mut all, mut overlaps): (_, _, _, Footprints, Footprints) = Default::default();
-        let mut reader = Reader { run: self, query, only, lists, answer, read };
+        let erased = self.masks.eraser(&query.erasures)?.removed;
+        let mut reader = Reader { run: self, query, erased, only, lists, answer, read };
         for segment in self.ids {
             let own = reader.read_segment(*segment, &suspects).map_err(unreadable)?;
             if self.cancelled.is_raised() {
@@ -63,6 +66,8 @@ impl Run<'_> {
 struct Reader<'a> {
     run: &'a Run<'a>,
     query: &'a CheckQuery,
+    /// By tenant.
+    erased: BTreeMap<String, Mask>,
     only: BTreeMap<SegmentId, SeqSet>,
     /// The footprints of the current segment. Each list has one stream.
     lists: Vec<Vec<Footprint>>,
@@ -139,6 +144,7 @@ impl Reader<'_> {
             only: Some(&self.only),
             lines: if stage == Stage::Times { LineText::Lengths } else { LineText::Lines },
             suspects: Some(&Salted(suspects, salt)),
+            hiding: self.erased.get(tenant).map(|mask| mask as &dyn Hiding),
             uses_window_indexes: false,
             is_cancelled: &|| run.cancelled.is_raised(),
             ..ScanRequest::new(tenant, self.query.range, &segments)
