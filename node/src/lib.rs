@@ -17,7 +17,6 @@ mod listen;
 mod quotes;
 pub mod rules;
 mod shell;
-pub mod snapshot;
 mod transfer;
 mod views;
 
@@ -27,5 +26,5 @@ pub use logmesh_alerts::rule::file::{Namespaced, RuleError, RuleErrors, read_rul
 pub use logmesh_api as api;
 pub use logmesh_query::wait_for_searches;
 pub use logmesh_runtime::tls::{Connector, TlsError};
-pub use logmesh_runtime::{config, stages, user_work, yaml};
+pub use logmesh_runtime::{config, snapshot, stages, user_work, yaml};
 pub use shell::{Ended, ReplaceError, RunError, TOKEN_FILE, find_lost, run, wait_for_signal};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use logmesh::snapshot::{self, Snapshot};
+use logmesh_runtime::snapshot::{self, Snapshot};
 use logmesh_store::damage::{Form, search};
 use logmesh_store::object::Name;
 use serde_json::{Value, json};

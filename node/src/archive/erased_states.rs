@@ -9,7 +9,7 @@ use tokio::task::spawn_blocking;
 
 use super::objects::StepError;
 use crate::quotes::{Quote, examine};
-use crate::snapshot::{PREFIX, Snapshot, Stamp};
+use logmesh_runtime::snapshot::{PREFIX, Snapshot, Stamp};
 
 /// Rewrites the states, which keep their times. `present` has the policies of the mesh. Returns the error for a state that cannot
 /// be read, which does not hold up the others.

@@ -6,7 +6,7 @@ use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use super::objects::StepError;
-use crate::snapshot::{PREFIX, Snapshot, Stamp};
+use logmesh_runtime::snapshot::{PREFIX, Snapshot, Stamp};
 
 /// Returns the stamps of all states, the oldest first.
 pub(crate) async fn list(bucket: &Bucket) -> Result<Vec<Stamp>, BucketError> {

@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use tracing::info;
 
 use super::objects::{Found, Objects, StepError, add_batches};
-use crate::snapshot::{self, Snapshot, Stamp};
+use logmesh_runtime::snapshot::{self, Snapshot, Stamp};
 
 /// One step of an erasure.
 #[derive(Clone)]

@@ -24,8 +24,8 @@ use super::refusal::Refused;
 use crate::app::SharedApp;
 use crate::app::transfers::OBJECTS_MIB_MAX;
 use crate::changes::Author;
-use crate::snapshot::Snapshot;
 use crate::transfer::{self, Operator, TransferError};
+use logmesh_runtime::snapshot::Snapshot;
 
 /// `GET /logmesh/v1/backup/inventory`
 pub(super) async fn inventory(State(app): State<SharedApp>) -> Result<Vec<u8>, Refused> {

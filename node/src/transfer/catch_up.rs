@@ -24,7 +24,7 @@ use crate::app::App;
 use crate::archive::hours::{self, Held};
 use crate::archive::objects::StepError;
 use crate::archive::{states, upkeep};
-use crate::snapshot::{Snapshot, Stamp};
+use logmesh_runtime::snapshot::{Snapshot, Stamp};
 
 /// Catches up with the archive, as far as no running restore is about to bring its records.
 pub(crate) async fn catch_up(app: &App, archive: &Archive) -> Result<(), Obstacle> {

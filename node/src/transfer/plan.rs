@@ -23,7 +23,7 @@ pub(super) use self::archived::with_archived;
 use crate::auth::TOKEN_ROWS;
 use crate::forwarders::key;
 use crate::rules::{self, idle};
-use crate::snapshot::Snapshot;
+use logmesh_runtime::snapshot::Snapshot;
 
 /// The changes of a restore, in the order in which they are made.
 #[derive(Debug, Default)]

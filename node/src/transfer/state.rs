@@ -26,7 +26,7 @@ use super::takeover::Takeover;
 use super::{TransferError, inventory, peers, problem};
 use crate::app::App;
 use crate::changes::{Author, Change, ChangeError, Subject, Turn, show_terms};
-use crate::snapshot::Snapshot;
+use logmesh_runtime::snapshot::Snapshot;
 
 /// The client that restores a snapshot.
 pub(crate) struct Operator {

@@ -13,7 +13,7 @@ use super::plan::with_archived;
 use crate::app::App;
 use crate::archive::objects::StepError;
 use crate::archive::{hours, states};
-use crate::snapshot::Snapshot;
+use logmesh_runtime::snapshot::Snapshot;
 
 /// The changes to a restore that follow from the archive in `archive.location`.
 #[derive(Default)]

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-use logmesh::snapshot::Snapshot;
 use logmesh_protocol::deletion::Deletion;
+use logmesh_runtime::snapshot::Snapshot;
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -8,7 +8,7 @@ use logmesh_protocol::retention::{Definition, Definitions};
 use super::super::TransferError;
 use super::retention::CLASS;
 use super::{Kind, kind_of};
-use crate::snapshot::Snapshot;
+use logmesh_runtime::snapshot::Snapshot;
 
 /// Returns the state to restore. A mesh that `joins` the archive gets all of it, and any other only its deletions. A rewind
 /// leaves out what it would take back.

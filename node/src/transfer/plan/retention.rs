@@ -15,7 +15,7 @@ use logmesh_runtime::config::{MeshWide, show_mesh_setting, show_size};
 
 use super::{Inputs, Plan};
 use crate::changes::show_terms;
-use crate::snapshot::Snapshot;
+use logmesh_runtime::snapshot::Snapshot;
 
 /// A class of the mesh or of the backup.
 struct Planned<'a> {
