@@ -39,4 +39,4 @@ fn git(arguments: &[&str]) -> Option<String> {
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-const SETTINGS: &str = "cli/allocator.c";
+const SETTINGS: &str = "src/allocator.c";

@@ -2,19 +2,16 @@
 //! order. No other module depends on all of them.
 
 mod alerts;
-mod archive;
 mod assemble;
 mod audit;
 mod background;
 mod backlog;
-mod catch_up;
 mod cluster_events;
 mod collect;
 mod contacts;
 mod costs;
 mod descriptors;
 mod drain;
-mod erasure;
 mod error;
 mod events;
 mod exposure;
@@ -33,7 +30,6 @@ mod original;
 mod pace;
 mod perform;
 mod probe;
-mod quotes;
 mod recent;
 mod relay;
 mod remembered;
@@ -58,13 +54,11 @@ use futures::future::maybe_done;
 use logmesh_protocol::replica::Input;
 use logmesh_runtime::config::Config;
 use logmesh_runtime::mesh::NodeState;
-use tokio::signal::unix::{SignalKind, signal};
+use logmesh_runtime::signals::wait_for_signal;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
 pub use self::error::RunError;
-pub use self::exposure::TOKEN_FILE;
-pub use self::replace::lost::{ReplaceError, find_lost};
 use self::start::Running;
 
 /// How a node ended without an error.
@@ -137,17 +131,4 @@ async fn supervise(mut node: Running, stop: impl Future<Output = ()>) -> Result<
         drained.now_or_never();
     }
     Ok(if app.lifecycle.draining.is_cancelled() { Ended::Stopped } else { Ended::Rejoin })
-}
-
-/// Waits for SIGTERM or SIGINT (Ctrl-C).
-pub async fn wait_for_signal() {
-    let (Ok(mut terminate), Ok(mut interrupt)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
-    else {
-        warn!("signals cannot be received; end the process with kill -9");
-        return std::future::pending().await;
-    };
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-    }
 }

@@ -15,6 +15,7 @@ pub mod metrics;
 pub mod policies;
 pub mod recorder;
 pub mod shared_settings;
+pub mod signals;
 pub mod snapshot;
 pub mod stages;
 pub mod tls;

@@ -5,9 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use data_encoding::BASE64URL_NOPAD;
+use logmesh_access::Grant;
 use logmesh_api::forwarding::{Contact, Terms};
 use logmesh_api::hosts::{self, Host, HostState, Role};
 use logmesh_api::wording::{human_count, human_duration};
+use logmesh_intake::forwarders::key::{Claims, Identity, Key, Keys};
+use logmesh_intake::forwarders::roster::Roster;
+use logmesh_intake::forwarders::row::{CLASH_MARK, Row, between};
+use logmesh_intake::forwarders::rules;
 use logmesh_logql::parse_selector;
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{Horizon, LateForwarder, Lateness};
@@ -15,11 +20,6 @@ use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::tls::lone_certificate;
 
 use super::App;
-use crate::auth::Grant;
-use crate::forwarders::key::{Claims, Identity, Key, Keys};
-use crate::forwarders::roster::Roster;
-use crate::forwarders::row::{CLASH_MARK, Row, between};
-use crate::forwarders::rules;
 
 impl App {
     /// Returns the longest silence or lag of a forwarder that counts as live.

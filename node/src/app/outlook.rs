@@ -50,13 +50,6 @@ impl App {
         };
         Some(together(members.iter().filter(|member| member.state != MemberState::Departed).map(outlook).collect()))
     }
-
-    /// Returns the running members that know neither the filters nor the samples of rules.
-    pub(crate) fn members_without_filters(&self) -> Vec<NodeId> {
-        let seen = self.seen.borrow();
-        let live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node);
-        live.filter(|node| seen.facts.get(node).is_some_and(|facts| !facts.contains_key(OUTLOOK))).collect()
-    }
 }
 
 fn unknown(why: &str) -> Outlook {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use logmesh_access::{Grant, StoredToken, TOKEN_ROWS};
 use logmesh_alerts::watchdog::{DiskSample, Token};
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::segment::SegmentId;
@@ -10,7 +11,6 @@ use logmesh_protocol::time::{Now, TimeRange, Timestamp};
 use logmesh_runtime::clock::Clock;
 
 use super::App;
-use crate::auth::{Grant, StoredToken, TOKEN_ROWS};
 
 /// The facts that only this node knows.
 pub(crate) struct Vitals {

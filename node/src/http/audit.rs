@@ -10,6 +10,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
+use logmesh_access::{Auth, Right, Rule};
 use logmesh_api::alerts::groups::GroupSpec;
 use logmesh_api::deletions;
 use logmesh_runtime::recorder::{Level, OwnRecord};
@@ -19,7 +20,6 @@ use super::params::Params;
 use super::refusal::Refused;
 use super::tail;
 use crate::app::App;
-use crate::auth::{Auth, Right, Rule};
 
 /// A request in progress. It is recorded when this is dropped, so a client cannot avoid its record by disconnecting.
 pub(super) struct Entry<'a> {

@@ -12,6 +12,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use data_encoding::BASE64;
+use logmesh_access::{Auth, Denied, FAILURES_MAX, Grant, PERIOD, Rule, StoredToken, TOKEN_ROWS, Token};
 use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::mesh::Join;
 use tracing::warn;
@@ -21,59 +22,54 @@ use super::caller::{Caller, named_tenants};
 use super::connections::count_as_idle;
 use super::refusal::Refused;
 use crate::app::{App, SharedApp};
-use crate::auth::{Auth, Denied, FAILURES_MAX, Grant, PERIOD, Rule, StoredToken, TOKEN_ROWS, Token};
 
-impl Auth {
-    async fn authenticate(&self, app: &App, request: &Parts, address: IpAddr, rule: Rule) -> Result<Grant, Refused> {
-        let credential = credential(&request.headers)?;
-        let granted = self.grant_of(app, &credential, rule, request).await;
-        let granted = granted.and_then(|grant| app.check_validity(&grant).map(|()| grant));
-        granted.map_err(|refused| self.on_failure(app, refused, request, (&credential, address)))
-    }
+async fn authenticate(auth: &Auth, app: &App, request: &Parts, address: IpAddr, rule: Rule) -> Result<Grant, Refused> {
+    let credential = credential(&request.headers)?;
+    let granted = grant_of(auth, app, &credential, rule, request).await;
+    let granted = granted.and_then(|grant| app.check_validity(&grant).map(|()| grant));
+    granted.map_err(|refused| on_failure(auth, app, refused, request, (&credential, address)))
+}
 
-    async fn grant_of(&self, app: &App, credential: &str, rule: Rule, request: &Parts) -> Result<Grant, Refused> {
-        let token = Token::from(credential);
-        if let Some(grant) = self.files.verify(&token) {
-            return Ok(grant);
-        }
-        // The tokens of the mesh contain no dots.
-        if let Some(oidc) = self.oidc.as_ref().filter(|_| credential.contains('.')) {
-            let named = named_tenants(request);
-            let tenants = Vec::from_iter(named.iter().flat_map(|value| value.split('|')));
-            return Ok(oidc.grant(credential, rule, &tenants).await?);
-        }
-        let row = app.policies.watch().borrow().get(&format!("{TOKEN_ROWS}{}", token.id())).map(StoredToken::from);
-        // Every attempt costs one hash, whether or not its id exists.
-        let grant = row.as_ref().unwrap_or(&self.admin).verify(&token);
-        if grant.is_none() && *app.join.borrow() == Join::Looking {
-            // The token may be newer than this node's table. After a 401, shippers would drop their records.
-            app.queries.refuse_while_looking()?;
-        }
-        grant.ok_or_else(|| {
-            unauthorized("this token is unknown, revoked or expired; ask an administrator for a new one")
-        })
+async fn grant_of(auth: &Auth, app: &App, credential: &str, rule: Rule, request: &Parts) -> Result<Grant, Refused> {
+    let token = Token::from(credential);
+    if let Some(grant) = auth.files.verify(&token) {
+        return Ok(grant);
     }
+    // The tokens of the mesh contain no dots.
+    if let Some(oidc) = auth.oidc.as_ref().filter(|_| credential.contains('.')) {
+        let named = named_tenants(request);
+        let tenants = Vec::from_iter(named.iter().flat_map(|value| value.split('|')));
+        return Ok(oidc.grant(credential, rule, &tenants).await?);
+    }
+    let row = app.policies.watch().borrow().get(&format!("{TOKEN_ROWS}{}", token.id())).map(StoredToken::from);
+    // Every attempt costs one hash, whether or not its id exists.
+    let grant = row.as_ref().unwrap_or(&auth.admin).verify(&token);
+    if grant.is_none() && *app.join.borrow() == Join::Looking {
+        // The token may be newer than this node's table. After a 401, shippers would drop their records.
+        app.queries.refuse_while_looking()?;
+    }
+    grant.ok_or_else(|| unauthorized("this token is unknown, revoked or expired; ask an administrator for a new one"))
+}
 
-    /// Counts and logs a bad credential. Valid tokens are never limited, because many clients can share an address.
-    pub(super) fn on_failure(
-        &self,
-        app: &App,
-        refused: Refused,
-        request: &Parts,
-        (credential, address): (&str, IpAddr),
-    ) -> Refused {
-        if refused.status() != StatusCode::UNAUTHORIZED {
-            return refused;
-        }
-        app.metrics.auth.failures.inc();
-        if !self.failures.lock().admit(address, Instant::now()) {
-            let sentence = format!("more than {FAILURES_MAX} bad tokens from this address in a minute: {refused}");
-            return Refused::new(StatusCode::TOO_MANY_REQUESTS, sentence).retry_after(PERIOD);
-        }
-        warn!(%address, reason = %refused, "authentication failed");
-        self.audit.record(audit::failure(request, Token::from(credential).id(), address, &refused));
-        refused
+/// Counts and logs a bad credential. Valid tokens are never limited, because many clients can share an address.
+pub(super) fn on_failure(
+    auth: &Auth,
+    app: &App,
+    refused: Refused,
+    request: &Parts,
+    (credential, address): (&str, IpAddr),
+) -> Refused {
+    if refused.status() != StatusCode::UNAUTHORIZED {
+        return refused;
     }
+    app.metrics.auth.failures.inc();
+    if !auth.failures.lock().admit(address, Instant::now()) {
+        let sentence = format!("more than {FAILURES_MAX} bad tokens from this address in a minute: {refused}");
+        return Refused::new(StatusCode::TOO_MANY_REQUESTS, sentence).retry_after(PERIOD);
+    }
+    warn!(%address, reason = %refused, "authentication failed");
+    auth.audit.record(audit::failure(request, Token::from(credential).id(), address, &refused));
+    refused
 }
 
 /// Passes a request on with its [`Caller`], or refuses it.
@@ -88,7 +84,7 @@ pub(super) async fn check(State((app, rule)): State<(SharedApp, Rule)>, request:
         return next.run(Request::from_parts(parts, body)).await;
     }
     let address = address_of(&parts);
-    let caller = match auth.authenticate(&app, &parts, address, rule).await {
+    let caller = match authenticate(auth, &app, &parts, address, rule).await {
         Ok(grant) => Caller::new(Arc::new(grant), &parts),
         Err(refused) => {
             count_as_idle(&parts);

@@ -3,6 +3,8 @@
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_access::{Right, Rule};
+use logmesh_admin::changes::{Change, Subject, Turn};
 use logmesh_analysis::compare::{Choice, LineSet, Outline, Profile, field_name};
 use logmesh_api::baselines::{Baseline, FILE_BYTES_MAX, Saved};
 use logmesh_logql::{self as logql, Expr, label_of};
@@ -14,14 +16,13 @@ use logmesh_runtime::policies::slots::Rank;
 
 use super::body;
 use super::caller::Caller;
+use super::changes::By;
 use super::changes::uncancelled;
 use super::params::Params;
 use super::read::HOUR;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::app::{App, SharedApp};
-use crate::auth::{Right, Rule};
-use crate::changes::{Author, Change, Subject, Turn};
 
 /// `GET /logmesh/v1/baselines`
 pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result<SortedJson<Vec<Baseline>>, Refused> {
@@ -36,7 +37,7 @@ pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result
 /// `POST /logmesh/v1/baseline?name=…`, with a query, or with `file` and JSON lines as the body.
 pub(super) async fn save(
     State(app): State<SharedApp>,
-    (caller, author): (Caller, Author),
+    (caller, By(author)): (Caller, By),
     uri: Uri,
     body: Body,
 ) -> Result<SortedJson<Saved>, Refused> {
@@ -78,7 +79,7 @@ pub(super) async fn save(
 /// `DELETE /logmesh/v1/baseline?name=…`. With `forever=true`, it also removes the versions that an undo needs.
 pub(super) async fn remove(
     State(app): State<SharedApp>,
-    (caller, author): (Caller, Author),
+    (caller, By(author)): (Caller, By),
     uri: Uri,
 ) -> Result<StatusCode, Refused> {
     let tenant = caller.writable_tenant()?;

@@ -9,11 +9,11 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, StatusCode};
 use futures::StreamExt;
+use logmesh_intake::IntakeError;
 use logmesh_runtime::budget::{Exhausted, Share};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::refusal::Refused;
-use crate::intake::IntakeError;
 
 /// Reads a body of at most `bytes_max`. Grows `share` to twice the received bytes, for the body and its decoded
 /// records.

@@ -8,6 +8,7 @@ use axum::body::Bytes;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use logmesh_access::{Grant, Tenants};
 use logmesh_query::Scope;
 use logmesh_runtime::config::check_tenant;
 use logmesh_runtime::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
@@ -16,7 +17,6 @@ use parking_lot::Mutex;
 use super::params::Params;
 use super::refusal::Refused;
 use super::tail;
-use crate::auth::{Grant, Tenants};
 
 /// A client that has the right to use a route. On a node that requires no tokens, every client is an admin.
 #[derive(Clone)]
@@ -144,7 +144,7 @@ pub(super) const TENANTS_MAX: usize = 64;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::Right;
+    use logmesh_access::Right;
 
     fn check(grant: &Grant, values: &[&str], expected: Result<&str, u16>) {
         let (mut request, ()) = axum::http::Request::new(()).into_parts();

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use axum::extract::{ConnectInfo, FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use logmesh_admin::changes::{self, Author, Change, ChangeError, Depth, Turn};
 use logmesh_api::changes::{EXAMINE_HEADER, Effect, History, PREVIEW_PATH, PastChange, USER_HEADER};
 
 use super::caller::Caller;
@@ -13,7 +14,6 @@ use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use super::{limits, retention, rules, settings};
 use crate::app::{App, SharedApp};
-use crate::changes::{self, Author, Change, ChangeError, Depth, Turn};
 
 /// The kinds of requests that change something.
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +37,7 @@ pub(super) async fn history(State(app): State<SharedApp>) -> SortedJson<History>
 /// `POST /logmesh/v1/undo?id=…`
 pub(super) async fn undo(
     State(app): State<SharedApp>,
-    author: Author,
+    By(author): By,
     uri: Uri,
 ) -> Result<SortedJson<PastChange>, Refused> {
     let params = Params::read_known(&uri, &["id"])?;
@@ -107,7 +107,10 @@ pub(super) async fn uncancelled<T: Send + 'static>(
     tokio::spawn(work).await.map_err(|_| failed())?
 }
 
-impl FromRequestParts<SharedApp> for Author {
+/// The author of a request.
+pub(super) struct By(pub(super) Author);
+
+impl FromRequestParts<SharedApp> for By {
     type Rejection = Refused;
 
     async fn from_request_parts(request: &mut Parts, app: &SharedApp) -> Result<Self, Refused> {
@@ -117,7 +120,7 @@ impl FromRequestParts<SharedApp> for Author {
             None => format!("{:.USER_CHARS_MAX$}", Caller::of(request)?.grant().name),
         };
         let peer = request.extensions.get::<ConnectInfo<SocketAddr>>();
-        Ok(Self { user, address: peer.map(|peer| peer.ip().to_canonical().to_string()).unwrap_or_default() })
+        Ok(Self(Author { user, address: peer.map(|peer| peer.ip().to_canonical().to_string()).unwrap_or_default() }))
     }
 }
 

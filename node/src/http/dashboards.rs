@@ -3,6 +3,8 @@
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
+use logmesh_access::Grant;
+use logmesh_admin::dashboards::{Client, DashboardError, Dashboards, Edit, Writer};
 use logmesh_api::dashboards::{DASHBOARD_BYTES_MAX, Save, Saved};
 use logmesh_protocol::replica::Replica;
 use logmesh_runtime::policies::PolicyError;
@@ -16,8 +18,6 @@ use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::app::{App, SharedApp};
-use crate::auth::Grant;
-use crate::dashboards::{Client, DashboardError, Dashboards, Edit, Writer};
 
 type Answer<T> = Result<SortedJson<T>, Refused>;
 

@@ -13,6 +13,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use logmesh_access::Right;
 use logmesh_analysis::words::all_streams;
 use logmesh_api::deletions::{DeleteRequest, DeleteStatus, SECRET_QUERY};
 use logmesh_logql::{
@@ -31,7 +32,6 @@ use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::app::{App, SharedApp};
-use crate::auth::Right;
 
 type Request = axum::http::Request<Body>;
 

@@ -11,8 +11,12 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use logmesh_access::{Auth, Denied};
 use logmesh_api::forwarding::{self, Answer, Enrolment, REPORT_BYTES_MAX, Report};
 use logmesh_api::status::{Member, MemberState};
+use logmesh_intake::IntakeError;
+use logmesh_intake::forwarders::cluster::{Proved, is_pod_token};
+use logmesh_intake::forwarders::key::{Claims, Identity, Key, Keys};
 use logmesh_protocol::replica::Replica;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::config::check_node_name;
@@ -26,10 +30,6 @@ use super::auth::{address_of, credential};
 use super::body;
 use super::refusal::Refused;
 use crate::app::{App, SharedApp};
-use crate::auth::{Auth, Denied};
-use crate::forwarders::cluster::{Proved, is_pod_token};
-use crate::forwarders::key::{Claims, Identity, Key, Keys};
-use crate::intake::IntakeError;
 
 /// `POST /logmesh/v1/forward/enrol`
 pub(super) async fn enrol(State(app): State<SharedApp>, request: Request) -> Result<Json<Answer>, Refused> {
@@ -141,7 +141,7 @@ fn identify(app: &App, parts: &Parts) -> Result<Identity, Refused> {
 fn unauthorized(app: &App, parts: &Parts, sentence: &str) -> Refused {
     let refused = Refused::new(StatusCode::UNAUTHORIZED, sentence);
     match &app.auth {
-        Some(auth) => auth.on_failure(app, refused, parts, ("", address_of(parts))),
+        Some(auth) => super::auth::on_failure(auth, app, refused, parts, ("", address_of(parts))),
         None => refused,
     }
 }

@@ -7,6 +7,10 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use logmesh_api::hosts::{Host, HostState, ListedKey, Role};
 use logmesh_api::status::{Member, MemberState};
+use logmesh_intake::forwarders::FACT;
+use logmesh_intake::forwarders::key::{CLOSED_ROWS, CLUSTER_KEY, Key, Keys, LIFETIME, REVOKED_ROWS};
+use logmesh_intake::forwarders::terms;
+use logmesh_intake::{IntakeError, run_blocking};
 use logmesh_runtime::clock::Clock;
 
 use super::body::read_form;
@@ -15,10 +19,6 @@ use super::forwarders::{accepting, wait_until_current};
 use super::params::Params;
 use super::refusal::Refused;
 use crate::app::{App, SharedApp};
-use crate::forwarders::FACT;
-use crate::forwarders::key::{CLOSED_ROWS, CLUSTER_KEY, Key, Keys, LIFETIME, REVOKED_ROWS};
-use crate::forwarders::terms;
-use crate::intake::{IntakeError, run_blocking};
 
 /// `GET /logmesh/v1/hosts`
 pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result<Json<Vec<Host>>, Refused> {

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_admin::changes::{Change, Subject};
 use logmesh_api::limits::{LimitValue, Limits, Override};
 use logmesh_runtime::config::{check_tenant, parse_duration, show_duration};
 use logmesh_runtime::limits::{Exceeded, Limit, Values, rows};
 use logmesh_runtime::recorder::RESERVED_TENANTS;
 
-use super::changes::{Kind, apply};
+use super::changes::{By, Kind, apply};
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::app::{App, SharedApp};
-use crate::changes::{Author, Change, Subject};
 
 /// `GET /logmesh/v1/limits?tenant=…`
 pub(super) async fn list(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Limits>, Refused> {
@@ -24,7 +24,7 @@ pub(super) async fn list(State(app): State<SharedApp>, uri: Uri) -> Result<Sorte
 }
 
 /// `POST /logmesh/v1/limits?tenant=…&name=…&value=…`
-pub(super) async fn set(State(app): State<SharedApp>, author: Author, uri: Uri) -> Result<SortedJson<Limits>, Refused> {
+pub(super) async fn set(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Result<SortedJson<Limits>, Refused> {
     apply(&app, author, Kind::SetLimit, &uri).await?;
     Ok(show(&app, Params::read(&uri, &Bytes::new()).first("tenant")))
 }
@@ -32,7 +32,7 @@ pub(super) async fn set(State(app): State<SharedApp>, author: Author, uri: Uri) 
 /// `DELETE /logmesh/v1/limits?tenant=…&name=…`
 pub(super) async fn unset(
     State(app): State<SharedApp>,
-    author: Author,
+    By(author): By,
     uri: Uri,
 ) -> Result<SortedJson<Limits>, Refused> {
     apply(&app, author, Kind::UnsetLimit, &uri).await?;

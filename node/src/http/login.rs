@@ -7,13 +7,13 @@ use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, ORIGIN};
 use axum::http::{HeaderMap, Uri};
 use axum::response::IntoResponse;
+use logmesh_access::{Exchange, Oidc};
 use serde_json::{Value, json};
 
 use super::body;
 use super::params::Params;
 use super::refusal::Refused;
 use crate::app::{App, SharedApp};
-use crate::auth::{Exchange, Oidc};
 
 /// `GET /logmesh/v1/login`
 pub(super) async fn describe(State(app): State<SharedApp>) -> Result<Json<Value>, Refused> {

@@ -5,13 +5,13 @@ mod operation;
 mod reads;
 mod shapes;
 
+use logmesh_access::{Right, Rule};
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use self::operation::{Content, Operation, Parameter};
-use crate::auth::{Right, Rule};
 
 /// Returns the description, in OpenAPI 3.1. `routes` are the paths of the router with their rules.
 pub(super) fn describe(routes: &[(&str, Rule)]) -> Value {

@@ -16,6 +16,8 @@ use logmesh_ingest::{
     Accepted, Arrival, BodyError, Form, Limits, Order, SNAPPY_FRAMES_MAGIC, cloudevents, decompress, gelf, lines,
     loki_push, otlp,
 };
+use logmesh_intake::forwarding::{self, Closed};
+use logmesh_intake::{Admitted, Delivery, IntakeError, run_decoder};
 use percent_encoding::percent_decode;
 
 use super::body;
@@ -23,8 +25,6 @@ use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use crate::app::{App, SharedApp};
-use crate::forwarding::{self, Closed};
-use crate::intake::{Admitted, Delivery, IntakeError, run_decoder};
 
 /// `POST /loki/api/v1/push`
 pub(super) async fn loki(State(app): State<SharedApp>, request: Request) -> Result<Response, Refused> {

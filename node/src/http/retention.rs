@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_admin::changes::{Change, Subject, class_status, show_terms};
 use logmesh_api::retention::{Assignment, Excess, Pending, Retention, RetentionClass};
 use logmesh_logql::parse_selector;
 use logmesh_protocol::replica::ClassStatus;
@@ -14,12 +15,11 @@ use logmesh_runtime::config::{check_tenant, parse_duration, parse_size, show_dur
 use logmesh_runtime::policies::PolicyError;
 use logmesh_runtime::recorder::RESERVED_TENANTS;
 
-use super::changes::{Kind, apply};
+use super::changes::{By, Kind, apply};
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::app::{App, SharedApp};
-use crate::changes::{Author, Change, Subject, class_status, show_terms};
 
 type Listed = Result<SortedJson<Retention>, Refused>;
 
@@ -42,25 +42,25 @@ pub(super) async fn list(State(app): State<SharedApp>) -> Listed {
 }
 
 /// `POST /logmesh/v1/retention?class=…&keep=…&budget=…&archive=…`
-pub(super) async fn define(State(app): State<SharedApp>, author: Author, uri: Uri) -> Listed {
+pub(super) async fn define(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Listed {
     apply(&app, author, Kind::DefineClass, &uri).await?;
     list(State(app)).await
 }
 
 /// `POST /logmesh/v1/retention/apply?class=…&terms=…`
-pub(super) async fn confirm(State(app): State<SharedApp>, author: Author, uri: Uri) -> Listed {
+pub(super) async fn confirm(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Listed {
     apply(&app, author, Kind::ConfirmClass, &uri).await?;
     list(State(app)).await
 }
 
 /// `POST /logmesh/v1/retention/assignments?class=…&tenant=…&selector=…`
-pub(super) async fn assign(State(app): State<SharedApp>, author: Author, uri: Uri) -> Listed {
+pub(super) async fn assign(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Listed {
     apply(&app, author, Kind::Assign, &uri).await?;
     list(State(app)).await
 }
 
 /// `DELETE /logmesh/v1/retention/assignments?tenant=…&selector=…`
-pub(super) async fn unassign(State(app): State<SharedApp>, author: Author, uri: Uri) -> Listed {
+pub(super) async fn unassign(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Listed {
     apply(&app, author, Kind::Unassign, &uri).await?;
     list(State(app)).await
 }

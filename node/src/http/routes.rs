@@ -9,6 +9,7 @@ use axum::middleware::{from_fn, from_fn_with_state};
 use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Json, Router};
+use logmesh_access::{Right, Rule};
 use logmesh_api::forwarding::{BATCHES_PATH, ENROL_PATH, REPORT_PATH};
 use logmesh_api::hosts::{KEYS_PATH, REVOKE_PATH};
 use logmesh_api::transfer::{ARCHIVE_PATH, EXTENTS_PATH, INVENTORY_PATH, OBJECT_PATH, SNAPSHOT_PATH, STATE_PATH};
@@ -22,7 +23,6 @@ use super::{
     tokens, transfer, views,
 };
 use crate::app::{App, SharedApp};
-use crate::auth::{Right, Rule};
 
 type Routes = Vec<(&'static str, MethodRouter<SharedApp>)>;
 

@@ -3,22 +3,22 @@
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_admin::changes::{Change, Subject};
 use logmesh_api::fields::SavedField;
 use logmesh_api::rules::ListedRule;
+use logmesh_intake::rules::{Definition, PREFIX, Rule, idle};
+use logmesh_intake::run_blocking;
 use logmesh_query::saved_fields::{self, SavedFields};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::policies::PolicyTable;
 use serde_json::Value;
 
-use super::changes::{Kind, apply};
+use super::changes::{By, Kind, apply};
 use super::limits;
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::app::{App, SharedApp};
-use crate::changes::{Author, Change, Subject};
-use crate::intake::run_blocking;
-use crate::rules::{Definition, PREFIX, Rule, idle};
 
 /// `GET /logmesh/v1/rules`
 pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Vec<ListedRule>> {
@@ -32,12 +32,12 @@ pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Vec<ListedR
 }
 
 /// `POST /logmesh/v1/rules?name=…&action=…`, with the other fields of a [`Definition`] as parameters.
-pub(super) async fn add(State(app): State<SharedApp>, author: Author, uri: Uri) -> Result<StatusCode, Refused> {
+pub(super) async fn add(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Result<StatusCode, Refused> {
     apply(&app, author, Kind::AddRule, &uri).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 /// `DELETE /logmesh/v1/rules?name=…`
-pub(super) async fn remove(State(app): State<SharedApp>, author: Author, uri: Uri) -> Result<StatusCode, Refused> {
+pub(super) async fn remove(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Result<StatusCode, Refused> {
     apply(&app, author, Kind::RemoveRule, &uri).await.map(|()| StatusCode::NO_CONTENT)
 }
 

@@ -2,16 +2,16 @@
 
 use axum::extract::State;
 use axum::http::Uri;
+use logmesh_admin::changes::{Change, Subject};
 use logmesh_api::settings::{Setting, Settings};
 use logmesh_protocol::mesh_settings::MeshSetting;
 use logmesh_runtime::config::{read_mesh_setting, show_mesh_setting};
 
-use super::changes::{Kind, apply};
+use super::changes::{By, Kind, apply};
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::app::{App, SharedApp};
-use crate::changes::{Author, Change, Subject};
 
 /// `GET /logmesh/v1/settings`
 pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Settings> {
@@ -21,7 +21,7 @@ pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Settings> {
 /// `POST /logmesh/v1/settings?name=…&value=…`
 pub(super) async fn change(
     State(app): State<SharedApp>,
-    author: Author,
+    By(author): By,
     uri: Uri,
 ) -> Result<SortedJson<Settings>, Refused> {
     apply(&app, author, Kind::Set, &uri).await?;

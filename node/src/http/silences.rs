@@ -3,6 +3,7 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_access::Right;
 use logmesh_alerts::silences::{self, SilenceError};
 use logmesh_api::alerts::silences::{NewSilence, Silence};
 use logmesh_protocol::replica::Replica;
@@ -17,7 +18,6 @@ use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::app::{App, SharedApp};
-use crate::auth::Right;
 
 /// `GET /logmesh/v1/alerts/silences`
 pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result<SortedJson<Vec<Silence>>, Refused> {

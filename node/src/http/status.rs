@@ -1,5 +1,8 @@
 //! Collects the state of a node and its mesh, for `logmesh status`.
 
+use logmesh_access::{Grant, Right};
+use logmesh_admin::changes::HISTORY_PREFIX;
+use logmesh_admin::views;
 use logmesh_alerts::silences;
 use logmesh_api::archive::Archive;
 use logmesh_api::hosts::Forwarding;
@@ -7,6 +10,8 @@ use logmesh_api::status::{
     Balance, CutRecords, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, NodeState, RefusedPeer, Repair,
     Segment, SegmentTotals, ShorterRetention, Status, Store,
 };
+use logmesh_intake::forwarders::key;
+use logmesh_intake::rules::idle;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{BalanceStatus, ClockStatus, RepairStatus, Replica, RetentionStatus};
 use logmesh_protocol::version::Versions;
@@ -22,11 +27,6 @@ use logmesh_store::Stats;
 
 use super::{receivers, retention, settings};
 use crate::app::App;
-use crate::auth::{Grant, Right};
-use crate::changes::HISTORY_PREFIX;
-use crate::forwarders::key;
-use crate::rules::idle;
-use crate::views;
 
 /// Returns the state as far as `grant` may see it, or `None` if the state machine has stopped.
 pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_access::{Grant, Right, StoredToken, TOKEN_ROWS, Tenants, Token, read_selector};
 use logmesh_api::tokens::{self, Identity, NewToken};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::{Clock, rfc3339};
@@ -16,7 +17,6 @@ use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::app::SharedApp;
-use crate::auth::{Grant, Right, StoredToken, TOKEN_ROWS, Tenants, Token, read_selector};
 
 /// `GET /logmesh/v1/whoami`
 pub(super) async fn whoami(State(app): State<SharedApp>, caller: Caller) -> SortedJson<Identity> {

@@ -9,23 +9,23 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use futures::StreamExt;
+use logmesh_admin::transfer::{self, Operator, TransferError};
+use logmesh_admin::transfers::OBJECTS_MIB_MAX;
 use logmesh_api::transfer::{ArchiveOffer, StateRequest, decode, encode, unframed};
 use logmesh_protocol::archive::Role;
 use logmesh_protocol::codec::{LARGE_BYTES_MAX, MESSAGE_BYTES_MAX};
 use logmesh_protocol::id::NodeId;
+use logmesh_runtime::snapshot::Snapshot;
 use logmesh_store::object::{self, Footer, Name};
 use tokio::time::timeout;
 
 use super::body::read_form;
 use super::caller::Caller;
+use super::changes::By;
 use super::changes::uncancelled;
 use super::params::Params;
 use super::refusal::Refused;
 use crate::app::SharedApp;
-use crate::app::transfers::OBJECTS_MIB_MAX;
-use crate::changes::Author;
-use crate::transfer::{self, Operator, TransferError};
-use logmesh_runtime::snapshot::Snapshot;
 
 /// `GET /logmesh/v1/backup/inventory`
 pub(super) async fn inventory(State(app): State<SharedApp>) -> Result<Vec<u8>, Refused> {
@@ -41,13 +41,13 @@ pub(super) async fn snapshot(State(app): State<SharedApp>) -> Result<Vec<u8>, Re
 /// `POST /logmesh/v1/backup/extents`
 pub(super) async fn extents(State(app): State<SharedApp>, body: Body) -> Result<Body, Refused> {
     let (bytes_max, wanted) = decode(&read_form(body, MESSAGE_BYTES_MAX).await?).map_err(unreadable)?;
-    Ok(Body::from_stream(transfer::extents(app, bytes_max, wanted).map(Ok::<_, Infallible>)))
+    Ok(Body::from_stream(transfer::extents(app.services.clone(), bytes_max, wanted).map(Ok::<_, Infallible>)))
 }
 
 /// `POST /logmesh/v1/restore/state?dry_run=…&archive=…`
 pub(super) async fn restore_state(
     State(app): State<SharedApp>,
-    (author, caller): (Author, Caller),
+    (By(author), caller): (By, Caller),
     uri: Uri,
     body: Body,
 ) -> Result<Vec<u8>, Refused> {

@@ -3,6 +3,7 @@
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_admin::views::{ViewError, Views};
 use logmesh_api::views::{View, read_name};
 use logmesh_protocol::replica::Replica;
 use logmesh_runtime::clock::{Clock, rfc3339};
@@ -14,7 +15,6 @@ use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::app::SharedApp;
-use crate::views::{ViewError, Views};
 
 /// `GET /logmesh/v1/views`
 pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result<SortedJson<Vec<View>>, Refused> {

@@ -2,12 +2,18 @@
 
 use std::sync::Arc;
 
+use logmesh_access::{Auth, Oidc, Token, TokenFiles};
+use logmesh_admin::Services;
+use logmesh_admin::transfers::Transfers;
 use logmesh_alerts::watchdog::Trends;
+use logmesh_intake::Intake;
+use logmesh_intake::forwarders::Forwarders;
+use logmesh_intake::forwarding::Forwarding;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::mesh_settings::MeshSettings;
 use logmesh_protocol::replica::Replica;
 use logmesh_query::archive::Archive;
-use logmesh_query::{Admission, Cache, Coordinator, Local, Pacer, QueryService};
+use logmesh_query::{Admission, Cache, Coordinator, Deleted, Local, Pacer, QueryService};
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::config::Config;
@@ -27,12 +33,7 @@ use super::join::JoinWatcher;
 use super::machine::{Machine, Outside};
 use super::network::Network;
 use crate::app::lifecycle::Lifecycle;
-use crate::app::transfers::Transfers;
 use crate::app::{App, SharedApp};
-use crate::auth::{Auth, Oidc, Token, TokenFiles};
-use crate::forwarders::Forwarders;
-use crate::forwarding::Forwarding;
-use crate::intake::Intake;
 
 /// The opened parts of a node.
 pub(super) struct Components {
@@ -72,11 +73,9 @@ pub(super) fn assemble(components: Components) -> Assembled {
     mesh.set_relay(super::relay::sender(net.clone(), seen.clone()));
     let settings = Arc::new(SharedSettings::new(settings, (store.clone(), gossip.clone(), mesh.clone())));
     let limiter = Arc::new(Limiter::new(&config, policies.watch(), metrics.clone()));
-    let (archive, scans) = (Archive::new(&config.archive, &policies).map(Arc::new), config.memory().scans);
-    let admission = Admission::new(config.query.concurrency as usize, config.query.memory_max);
+    let archive = Archive::new(&config.archive, &policies).map(Arc::new);
     let local = Local::new(mesh.clone(), store.clone(), limiter.clone(), feed.clone(), deleted.clone());
-    let cache = Cache::new(config.query.cache_max, &deleted.borrow().masks, metrics.cache.clone());
-    let local = local.with_archive(archive.clone()).with_cache(cache).with_scan_bytes(scans).within(admission.budget());
+    let (local, admission) = within_limits(local.with_archive(archive.clone()), &config, &deleted.borrow(), &metrics);
     let coordinator = Coordinator {
         node,
         mesh: mesh.clone(),
@@ -102,36 +101,45 @@ pub(super) fn assemble(components: Components) -> Assembled {
         auth: auth.map(|(admin, files, oidc)| Auth::new(&admin, files, oidc, audit.recorder.clone())),
         trends: Trends::new(config.alerts.watch_after),
         certificates: components.certificates,
-        node,
         intake: Arc::new(intake.with_forwarding(forwarding.clone())),
         forwarding,
         forwarders: Forwarders::new(&config),
         limiter,
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
         alerts: super::alerts::assemble(&config, &policies, &metrics, &queries, history),
-        queries,
-        archive,
-        config,
-        jobs,
-        mesh,
-        store,
-        seen,
-        metrics,
-        join: joined,
-        policies,
-        settings,
         state,
         lifecycle: Lifecycle::default(),
-        net,
-        gossip,
-        deleted,
         feed,
-        transfers: Transfers::default(),
         usage: watch::Sender::default(),
+        services: Arc::new(Services {
+            node,
+            queries,
+            archive,
+            config,
+            jobs,
+            mesh,
+            store,
+            seen,
+            metrics,
+            join: joined,
+            policies,
+            settings,
+            net,
+            gossip,
+            deleted,
+            transfers: Transfers::default(),
+        }),
     });
     let join = JoinWatcher::of(&app, components.expects_others, join);
     let inputs = Inputs { incoming, local, seen: seen_sender, join, reopen: CancellationToken::new() };
     Assembled { app, stopped, audit, inputs }
+}
+
+/// Gives the scans of this node their cache and their memory.
+fn within_limits(local: Local, config: &Config, deleted: &Deleted, metrics: &Metrics) -> (Local, Admission) {
+    let admission = Admission::new(config.query.concurrency as usize, config.query.memory_max);
+    let cache = Cache::new(config.query.cache_max, &deleted.masks, metrics.cache.clone());
+    (local.with_cache(cache).with_scan_bytes(config.memory().scans).within(admission.budget()), admission)
 }
 
 /// Returns new metrics, which also measure the fsyncs of the store.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use logmesh_admin::jobs::{archive, quotes};
 use logmesh_net::Incoming;
 use logmesh_query::Local;
 use logmesh_runtime::announce::Seen;
@@ -10,9 +11,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::join::JoinWatcher;
-use super::{
-    alerts, archive, contacts, drain, events, facts, forwarders, kubernetes, quotes, retention, tasks, usage, watchdog,
-};
+use super::{alerts, contacts, drain, events, facts, forwarders, kubernetes, retention, tasks, usage, watchdog};
 use crate::app::SharedApp;
 
 /// What only one job may own, or only jobs need.
@@ -48,7 +47,7 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     jobs.spawn("baselines", app.clone(), |app| quotes::remove(app).boxed());
     forwarders::start(app);
     super::forwarder_hosts::start(app);
-    archive::start(app);
+    archive::start(&app.services);
     alerts::start(app);
     jobs.spawn("watchdog", app.clone(), |app| watchdog::run(app).boxed());
     if app.forwarding.is_none() {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use logmesh_alerts::duties::{Evaluate, Turn};
 use logmesh_collect::{Collected, Cursor, EVENTS_JOB, Events, SourceStatus};
+use logmesh_intake::{Delivery, IntakeError};
 use logmesh_logql::{LogExpr, MatchOp, Matcher, QueryParams, Selector};
 use logmesh_protocol::codec;
 use logmesh_protocol::time::Timestamp;
@@ -21,7 +22,6 @@ use tracing::{info, warn};
 
 use super::collect::{count_rejected, tenant_of};
 use crate::app::{App, SharedApp};
-use crate::intake::{Delivery, IntakeError};
 
 /// The state of the duty.
 #[derive(Default, Serialize, Deserialize)]

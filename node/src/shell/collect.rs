@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use logmesh_collect::{Collected, Collector, Host, POLL_INTERVAL, POSITION_PREFIX, Sources};
 use logmesh_ingest::Rejected;
+use logmesh_intake::forwarding::Closed;
+use logmesh_intake::{Delivery, IntakeError, Stored};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::config::Config;
 use logmesh_runtime::jobs::{Failure, Outcome};
@@ -21,8 +23,6 @@ use tracing::{info, warn};
 
 use super::standby::Holder;
 use crate::app::App;
-use crate::forwarding::Closed;
-use crate::intake::{Delivery, IntakeError, Stored};
 
 /// The handle to the job.
 #[derive(Clone, Default)]

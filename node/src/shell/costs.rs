@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use logmesh_intake::rules::{PREFIX, idle};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::facts::OUTLOOK;
 use logmesh_runtime::jobs::{Failure, Outcome};
@@ -9,7 +10,6 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use crate::app::App;
-use crate::rules::{PREFIX, idle};
 
 /// Runs as long as the node.
 pub(super) async fn announce(app: &App) -> Outcome {

@@ -3,6 +3,11 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use logmesh_access::lost::ReplaceError;
+use logmesh_access::{OidcError, TokenFileError};
+use logmesh_intake::forwarding::EnrolError;
+use logmesh_intake::forwarding::role::RoleError;
+use logmesh_intake::listen::ListenError;
 use logmesh_net::IdentityError;
 use logmesh_runtime::tls::TlsError;
 use logmesh_store::OpenError;
@@ -10,11 +15,6 @@ use thiserror::Error;
 
 use super::descriptors::DESCRIPTORS_MIN;
 use super::exposure::ADVICE;
-use crate::auth::{OidcError, TokenFileError};
-use crate::forwarding::EnrolError;
-use crate::forwarding::role::RoleError;
-use crate::listen::ListenError;
-use crate::shell::replace::lost::ReplaceError;
 
 /// Why a node did not start.
 #[derive(Debug, Error)]

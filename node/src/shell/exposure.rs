@@ -5,11 +5,11 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use logmesh_access::{TOKEN_FILE, Token};
 use logmesh_runtime::config::{AuthMode, Own};
 use tracing::{info, warn};
 
 use super::open::KEY_FILE;
-use crate::auth::Token;
 
 /// The protection of the HTTP API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,8 +70,6 @@ pub(super) const ADVICE: &str = "These two commands turn on TLS and tokens:
   logmesh keygen --tls
   logmesh run … --tls-cert tls.crt --tls-key tls.key
 If every host on that network may read and delete all logs, add --insecure instead";
-/// The file in the data directory that contains the admin token.
-pub const TOKEN_FILE: &str = "admin.token";
 /// An empty file. It shows that the exception for data directories of earlier releases no longer applies.
 const MARKER_FILE: &str = "safe-defaults";
 

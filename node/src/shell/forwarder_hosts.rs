@@ -2,6 +2,8 @@
 
 use futures::FutureExt;
 use logmesh_api::hosts::HostState;
+use logmesh_intake::forwarders::key::CLUSTER_KEY;
+use logmesh_intake::forwarders::row::Row;
 use logmesh_kubernetes::ApiError;
 use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::jobs::{Failure, Outcome};
@@ -10,8 +12,6 @@ use rand::seq::IteratorRandom;
 use tokio::task::spawn_blocking;
 
 use crate::app::{App, SharedApp};
-use crate::forwarders::key::CLUSTER_KEY;
-use crate::forwarders::row::Row;
 
 /// Starts the job, if pods can enrol.
 pub(super) fn start(app: &SharedApp) {

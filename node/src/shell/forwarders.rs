@@ -8,6 +8,9 @@ use std::time::Duration;
 use futures::FutureExt;
 use logmesh_api::forwarding::Contact;
 use logmesh_api::status::MemberState;
+use logmesh_intake::forwarders::FACT;
+use logmesh_intake::forwarders::roster::{FORWARDERS_MAX, is_kept};
+use logmesh_intake::forwarders::row::Row;
 use logmesh_net::IncomingRequest;
 use logmesh_protocol::id::NodeId;
 use logmesh_runtime::clock::Clock;
@@ -20,9 +23,6 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use crate::app::{App, SharedApp};
-use crate::forwarders::FACT;
-use crate::forwarders::roster::{FORWARDERS_MAX, is_kept};
-use crate::forwarders::row::Row;
 
 /// The place of an asking member in the changes of another one.
 #[derive(Clone, Default, Serialize, Deserialize)]

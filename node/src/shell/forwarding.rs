@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use logmesh_intake::forwarding::Session;
+use logmesh_intake::forwarding::sender::{Holdings, Parts, Sender};
 use logmesh_protocol::config::Config as MachineConfig;
 use logmesh_query::Horizon;
 use logmesh_runtime::config::Config;
 
 use crate::app::SharedApp;
-use crate::forwarding::Session;
-use crate::forwarding::sender::{Holdings, Parts, Sender};
 
 /// Adapts the state machine of a forwarder.
 pub(super) fn adapt(config: &Config, machine: &mut MachineConfig) {

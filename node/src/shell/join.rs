@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use logmesh_access::lost::find_lost;
 use logmesh_api::members::NamedMember;
 use logmesh_gossip::{Gossip, Seed};
 use logmesh_protocol::id::NodeId;
@@ -20,7 +21,6 @@ use tracing::{error, info, warn};
 
 use super::probe::{PROBE_TIMEOUT, Probe, probe};
 use crate::app::App;
-use crate::shell::replace::lost::find_lost;
 
 /// The job that keeps a [`Join`] up to date.
 pub(super) struct JoinWatcher {

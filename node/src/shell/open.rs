@@ -4,6 +4,7 @@ use std::fs::{DirBuilder, Permissions};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
+use logmesh_intake::forwarding::role::{self, Past};
 use logmesh_net::Identity;
 use logmesh_protocol::deletion::DeletionTable;
 use logmesh_protocol::id::NodeId;
@@ -17,7 +18,6 @@ use tracing::info;
 use super::RunError;
 use super::contacts::Contacts;
 use super::remembered::{self, STATE_KEY, VITAL_PREFIXES};
-use crate::forwarding::role::{self, Past};
 
 /// The store, the identity, and what the last run saved: its state, its contacts and changed mesh-wide settings.
 pub(super) type Opened = (Store, Identity, Recovered, Contacts, Vec<u8>);

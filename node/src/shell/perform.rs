@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use logmesh_admin::jobs::erasure::Erasing;
 use logmesh_gossip::Gossip;
 use logmesh_protocol::batch::BatchFrame;
 use logmesh_protocol::deletion::DeletionTable;
@@ -24,7 +25,6 @@ use tokio::sync::{Semaphore, watch};
 use tracing::warn;
 
 use super::backlog::Backlog;
-use super::erasure::Erasing;
 use super::group_commit::Payload;
 use super::recent::Recent;
 use super::remembered::key_of;

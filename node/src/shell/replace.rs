@@ -1,10 +1,9 @@
 //! Checks `node.replace` before a new node joins. Peers ignore a node until it gossips its settings, so a node that is
 //! refused here leaves no trace in the mesh.
 
-pub(super) mod lost;
-
 use std::collections::BTreeMap;
 
+use logmesh_access::lost::{ReplaceError, find_lost, may_be_id};
 use logmesh_api::members::NamedMember;
 use logmesh_gossip::{Gossip, Snapshot};
 use logmesh_protocol::pace::Pace;
@@ -14,7 +13,6 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use super::join::JOIN_WAIT;
-use crate::shell::replace::lost::{ReplaceError, find_lost, may_be_id};
 
 /// Waits for a live peer, and returns the id of the lost node. Returns the setting as it is if gossip cannot decide; the
 /// node then checks it when it has joined.

@@ -1,6 +1,9 @@
 //! Starts the parts of a node in order, and stops them in the opposite order.
 
 use futures::FutureExt;
+use logmesh_access::{Oidc, TokenFiles};
+use logmesh_intake::forwarding::Session;
+use logmesh_intake::listen::{self, Sockets};
 use logmesh_protocol::config::AfterLeave;
 use logmesh_protocol::id::Boot;
 use logmesh_protocol::replica::Replica;
@@ -26,9 +29,6 @@ use super::server::{self, Port, Serving};
 use super::standby::{self, Holder, Turn};
 use super::{RunError, background, forwarding, kubernetes, original, replace};
 use crate::app::SharedApp;
-use crate::auth::{Oidc, TokenFiles};
-use crate::forwarding::Session;
-use crate::listen::{self, Sockets};
 
 /// A running node.
 pub(super) struct Running {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use logmesh_admin::transfer;
 use logmesh_gossip::Duplicate;
 use logmesh_net::{Frame, Frames, IncomingRequest};
 use logmesh_protocol::envelope::{Envelope, EnvelopeError};
@@ -27,13 +28,12 @@ use tracing::{debug, error, info, warn};
 
 use super::{forwarders, relay};
 use crate::app::{App, SharedApp};
-use crate::transfer;
 
 /// Lets the store write the newest format that all members can read. If the store has older data, waits [`DOWNGRADE_TIME`]
 /// longer, because the previous release cannot open the directory afterwards. A new store, which starts in the present
 /// format, gives it up until then if the mesh has a node of an older release.
 pub(super) async fn choose_format(app: &App) -> Outcome {
-    let App { store, mesh, .. } = app;
+    let (store, mesh) = (&app.store, &app.mesh);
     let has_data =
         mesh.ask(|replica, _| replica.segment_totals().count > 0).await.ok_or_else(Failure::no_state_machine)?;
     app.join.clone().wait_for(|join| matches!(join, Join::Joined(_))).await?;
@@ -88,7 +88,7 @@ pub(super) async fn summarize(store: &Store) -> Outcome {
 
 /// Lets the store coalesce extents while the node has time to spare, and tells the state machine of the new ones.
 pub(super) async fn coalesce(app: &App) -> Outcome {
-    let App { store, mesh, .. } = app;
+    let (store, mesh) = (&app.store, &app.mesh);
     loop {
         sleep(TIDY_EVERY).await;
         while mesh.ask(|replica, _| replica.may_coalesce()).await.ok_or_else(Failure::no_state_machine)? {
@@ -118,7 +118,7 @@ pub(super) async fn index(store: &Store) -> Outcome {
 /// Passes the peers that gossip has found to the state machine and to the network. Does so at the start and after each
 /// change.
 pub(super) async fn watch_gossip(app: &App, seen: &watch::Sender<Arc<Seen>>) -> Outcome {
-    let App { settings, net, mesh, .. } = app;
+    let (settings, net, mesh) = (&app.settings, &app.net, &app.mesh);
     let mut snapshots = app.gossip.watch();
     let mut refused: BTreeMap<NodeId, PeerRefusal> = BTreeMap::new();
     let mut was_full = false;
@@ -277,7 +277,7 @@ async fn answer((version, ask): (u8, Ask), request: IncomingRequest, (answers, l
 /// this one. Ends the node when the disk works again or its quota has room, because only a restart begins a new journal
 /// and reads what the disk really contains.
 pub(super) async fn watch_disk(app: &App, reopen: &CancellationToken) -> Outcome {
-    let App { store, mesh, .. } = app;
+    let (store, mesh) = (&app.store, &app.mesh);
     let started = Instant::now();
     loop {
         sleep(DISK_CHECK_EVERY).await;

@@ -6,6 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use logmesh_access::Right;
 use logmesh_api::deletions::{
     EXAMPLES_MAX, ErasureStage, ErasureStatus, NodeRemains, Preview, RemainsReason, RequestProgress, count_query,
 };
@@ -20,7 +21,6 @@ use logmesh_runtime::facts::erases_texts;
 
 use super::{Request, find, read, read_deletion, show, stopping, untouched};
 use crate::app::{App, SharedApp};
-use crate::auth::Right;
 use crate::http::caller::Caller;
 use crate::http::params::Params;
 use crate::http::refusal::Refused;

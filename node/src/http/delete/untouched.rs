@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use logmesh_admin::quotes;
 use logmesh_api::deletions::{Place, Untouched};
 use logmesh_api::wording::human_duration;
 use logmesh_bucket::{OldVersions, Patience};
+use logmesh_intake::forwarders::key;
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::replica::{RequestStage, RequestStatus};
@@ -17,9 +19,7 @@ use tokio::time::timeout;
 
 use super::stopping;
 use crate::app::App;
-use crate::forwarders::key;
 use crate::http::refusal::Refused;
-use crate::quotes;
 
 /// Returns the places for those requests whose erasure is ordered.
 pub(super) async fn places(app: &App, requests: &[RequestStatus]) -> Result<Vec<Untouched>, Refused> {

@@ -8,6 +8,10 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use logmesh_ingest::{BodyError, Limits, forwarded};
+use logmesh_intake::forwarders::key::Identity;
+use logmesh_intake::forwarders::roster::Limited;
+use logmesh_intake::forwarders::row::Row;
+use logmesh_intake::{Delivery, IntakeError, Stored, run_decoder};
 use logmesh_protocol::batch::BATCH_BYTES_MAX;
 use logmesh_runtime::budget::Share;
 use logmesh_runtime::clock::Clock;
@@ -17,11 +21,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 use crate::app::SharedApp;
-use crate::forwarders::key::Identity;
-use crate::forwarders::roster::Limited;
-use crate::forwarders::row::Row;
 use crate::http::refusal::Refused;
-use crate::intake::{Delivery, IntakeError, Stored, run_decoder};
 
 /// The only request with batches that a forwarder has in progress on this member.
 pub(super) struct Turn {

@@ -6,6 +6,7 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::Uri;
+use logmesh_access::Right;
 use logmesh_alerts::history::{self, Wanted};
 use logmesh_alerts::watchdog;
 use logmesh_api::alerts::states::{GroupStatus, Groups};
@@ -19,7 +20,6 @@ use super::super::params::Params;
 use super::super::refusal::Refused;
 use super::with_real_tenant;
 use crate::app::{App, SharedApp};
-use crate::auth::Right;
 
 /// `GET /prometheus/api/v1/rules`
 pub(super) async fn rules(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Result<Json<Value>, Refused> {

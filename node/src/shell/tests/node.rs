@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use logmesh_access::TOKEN_FILE;
 use logmesh_runtime::config::{Loaded, Typed};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -12,7 +13,7 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::super::{Ended, RunError, TOKEN_FILE, start, supervise};
+use super::super::{Ended, RunError, start, supervise};
 use crate::app::SharedApp;
 
 /// A running node that needs tokens. The store must close before its directory is removed, so the order matters.

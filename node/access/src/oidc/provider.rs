@@ -1,0 +1,218 @@
+//! Sends requests to the provider. They block, and have limits for their duration and the size of the answer.
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use data_encoding::BASE64;
+use logmesh_runtime::config::OidcSettings;
+use logmesh_runtime::tls::Connector;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use thiserror::Error;
+use ureq::http::{Response, Uri};
+use ureq::{Agent, Body, Proxy};
+
+use super::OidcError;
+use super::jwt::Key;
+
+/// A client of the provider.
+pub(super) struct Provider {
+    agent: Agent,
+    issuer: String,
+    client_id: String,
+    client_secret: Option<String>,
+    /// Whether requests for tokens name the page's origin. The provider's refusals switch this.
+    sends_origin: AtomicBool,
+}
+
+/// The documents that the provider publishes.
+pub(super) struct Published {
+    pub(super) endpoints: Endpoints,
+    pub(super) keys: Vec<Key>,
+}
+
+/// The provider's metadata (OpenID Connect Discovery 1.0, section 3).
+#[derive(Deserialize)]
+pub(super) struct Endpoints {
+    issuer: String,
+    jwks_uri: String,
+    pub(super) authorization_endpoint: String,
+    token_endpoint: String,
+}
+
+/// A request for tokens.
+pub struct Exchange {
+    /// The parameters for the provider's token endpoint.
+    pub form: Vec<(&'static str, String)>,
+    /// The origin of the page, as the browser names it.
+    pub origin: Option<String>,
+    /// The nonce that the ID token must have. `None` for a refresh.
+    pub nonce: Option<String>,
+}
+
+/// The answer of the token endpoint.
+#[derive(Deserialize)]
+pub(super) struct Tokens {
+    /// The answer to a refresh may lack this (OpenID Connect Core 1.0, section 12.2).
+    pub(super) id_token: Option<String>,
+    pub(super) access_token: Option<String>,
+    pub(super) refresh_token: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct KeySet {
+    keys: Vec<Value>,
+}
+
+/// A failed request.
+#[derive(Debug, Error)]
+pub(super) enum ProviderError {
+    /// The provider does not accept the code, the refresh token or the client.
+    #[error("the provider has refused: {0}")]
+    Refused(String),
+    /// There is no usable answer.
+    #[error("{url}: {why}")]
+    Failed { url: String, why: String },
+}
+
+impl Provider {
+    /// Reads the files that the settings name.
+    pub(super) fn new(settings: &OidcSettings) -> Result<Self, OidcError> {
+        let invalid = |key, why: &dyn ToString| OidcError { key, why: why.to_string() };
+        check_url(&settings.issuer).map_err(|error| invalid("oidc.issuer", &error))?;
+        let tls = Connector::new(settings.ca.as_deref(), None).map_err(|error| invalid("oidc.ca", &error))?;
+        let secret = settings.client_secret_file.as_deref().map(logmesh_ingest::text::read_file).transpose();
+        let client_secret = secret.map_err(|error| invalid("oidc.client_secret_file", &error))?;
+        let config = Agent::config_builder()
+            .tls_config(tls.for_requests())
+            .proxy(Proxy::try_from_env().filter(|_| !is_loopback(&settings.issuer)))
+            .http_status_as_error(false)
+            .max_redirects(0)
+            .max_idle_connections(0)
+            .timeout_global(Some(REQUEST_TIME_MAX));
+        let (issuer, client_id) = (settings.issuer.clone(), settings.client_id.clone());
+        Ok(Self {
+            agent: config.build().into(),
+            issuer,
+            client_id,
+            client_secret,
+            sends_origin: AtomicBool::new(false),
+        })
+    }
+
+    /// Fetches the metadata and the keys.
+    pub(super) fn fetch(&self) -> Result<Published, ProviderError> {
+        let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
+        let endpoints: Endpoints = read(&url, self.agent.get(&url).call())?;
+        let Endpoints { issuer, jwks_uri, authorization_endpoint, token_endpoint } = &endpoints;
+        if *issuer != self.issuer {
+            return Err(failed(
+                &url,
+                format!("the provider calls itself {issuer:?}; oidc.issuer must be exactly that"),
+            ));
+        }
+        [jwks_uri, authorization_endpoint, token_endpoint].into_iter().try_for_each(|url| check_url(url))?;
+        let KeySet { keys } = read(jwks_uri, self.agent.get(jwks_uri).call())?;
+        if keys.len() > KEYS_MAX {
+            return Err(failed(jwks_uri, format!("there are more than {KEYS_MAX} keys")));
+        }
+        let keys: Vec<Key> = keys.iter().filter_map(Key::parse).collect();
+        if keys.is_empty() {
+            return Err(failed(jwks_uri, "there is no public key for signatures"));
+        }
+        Ok(Published { keys, endpoints })
+    }
+
+    /// Requests tokens. Entra ID requires the header `Origin` of a client that is registered as a single-page application,
+    /// and refuses it from all others. If a refusal concerns the origin, this and later requests try the other way.
+    pub(super) fn exchange(&self, endpoints: &Endpoints, exchange: &Exchange) -> Result<Tokens, ProviderError> {
+        let origin = exchange.origin.as_deref().filter(|_| self.client_secret.is_none());
+        let is_sent = self.sends_origin.load(Ordering::Relaxed);
+        match self.request_tokens(endpoints, &exchange.form, origin.filter(|_| is_sent)) {
+            Err(ProviderError::Refused(why)) if origin.is_some() && concerns_origin(&why) => {
+                self.sends_origin.store(!is_sent, Ordering::Relaxed);
+                self.request_tokens(endpoints, &exchange.form, origin.filter(|_| !is_sent))
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Sends `form` to the token endpoint, with the client's id and secret (RFC 6749, section 2.3.1).
+    fn request_tokens(
+        &self,
+        endpoints: &Endpoints,
+        form: &[(&str, String)],
+        origin: Option<&str>,
+    ) -> Result<Tokens, ProviderError> {
+        let (mut request, mut form) = (self.agent.post(&endpoints.token_endpoint), form.to_vec());
+        if let Some(origin) = origin {
+            request = request.header("origin", origin);
+        }
+        if let Some(secret) = &self.client_secret {
+            let encode = |text: &str| String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
+            let pair = format!("{}:{}", encode(&self.client_id), encode(secret.trim()));
+            request = request.header("authorization", format!("Basic {}", BASE64.encode(pair.as_bytes())));
+        } else {
+            form.push(("client_id", self.client_id.clone()));
+        }
+        read(&endpoints.token_endpoint, request.send_form(form))
+    }
+}
+
+fn read<T: DeserializeOwned>(url: &str, outcome: Result<Response<Body>, ureq::Error>) -> Result<T, ProviderError> {
+    let mut response = outcome.map_err(|error| failed(url, error))?;
+    let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
+    let body = body.map_err(|error| failed(url, error))?;
+    match response.status().as_u16() {
+        200 => serde_json::from_slice(&body).map_err(|error| failed(url, error)),
+        400 | 401 | 403 => {
+            let said: Value = serde_json::from_slice(&body).unwrap_or_default();
+            let why = said["error_description"].as_str().or(said["error"].as_str());
+            Err(ProviderError::Refused(why.unwrap_or("it gives no reason").to_owned()))
+        }
+        status => Err(failed(url, format!("status {status}"))),
+    }
+}
+
+fn concerns_origin(refusal: &str) -> bool {
+    refusal.to_lowercase().split(|letter: char| !letter.is_alphanumeric()).any(|word| ORIGIN_WORDS.contains(&word))
+}
+
+fn check_url(url: &str) -> Result<(), ProviderError> {
+    let is_safe = url.starts_with("https://") || (url.starts_with("http://") && is_loopback(url));
+    if is_safe { Ok(()) } else { Err(failed(url, "the URL must begin with https://, except on loopback")) }
+}
+
+fn is_loopback(url: &str) -> bool {
+    let url: Uri = url.parse().unwrap_or_default();
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+}
+
+fn failed(url: &str, why: impl ToString) -> ProviderError {
+    ProviderError::Failed { url: url.to_owned(), why: why.to_string() }
+}
+
+/// Words in refusals that concern the header `Origin`. The last two are the codes of Entra ID.
+const ORIGIN_WORDS: [&str; 3] = ["origin", "aadsts9002326", "aadsts9002327"];
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
+const ANSWER_BYTES_MAX: u64 = 1 << 20;
+/// Maximum keys of a provider, because a token without a key id is checked against each.
+const KEYS_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_provider_on_loopback_may_lack_tls() {
+        for url in ["https://example.com", "http://localhost:1/a", "http://[::1]:1", "http://127.0.0.1"] {
+            assert!(check_url(url).is_ok(), "{url}");
+        }
+        for url in ["http://example.com", "http://localhost@example.com", "javascript://localhost/", "localhost", ""] {
+            assert!(check_url(url).is_err(), "{url}");
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! The background work of erasures and of the archive.
+
+pub mod archive;
+mod catch_up;
+pub mod erasure;
+pub mod quotes;

@@ -1,0 +1,13 @@
+//! Administration: changes by operators and their undo, backups and restores, the archive, views and dashboards. This crate must
+//! not know HTTP.
+
+mod archive;
+pub mod changes;
+pub mod dashboards;
+pub mod jobs;
+pub mod quotes;
+mod services;
+pub mod transfer;
+pub mod views;
+
+pub use services::{Services, transfers};

@@ -1,0 +1,59 @@
+//! The parts of a running node that administration needs.
+
+pub mod transfers;
+
+use std::sync::Arc;
+
+use logmesh_protocol::id::NodeId;
+use logmesh_query::archive::Archive;
+use logmesh_query::{Deleted, QueryService};
+use logmesh_runtime::announce::Seen;
+use logmesh_runtime::config::Config;
+use logmesh_runtime::facts::OUTLOOK;
+use logmesh_runtime::jobs::Jobs;
+use logmesh_runtime::mesh::{Join, Mesh};
+use logmesh_runtime::metrics::Metrics;
+use logmesh_runtime::policies::Policies;
+use logmesh_runtime::shared_settings::SharedSettings;
+use logmesh_store::Store;
+use tokio::sync::watch;
+
+use self::transfers::Transfers;
+
+/// The handles to the store, the mesh and its shared state.
+#[expect(missing_docs, reason = "the names explain themselves")]
+pub struct Services {
+    pub node: NodeId,
+    pub config: Config,
+    /// The background jobs.
+    pub jobs: Jobs,
+    pub mesh: Mesh,
+    pub store: Store,
+    /// `None` without the setting `archive.location`.
+    pub archive: Option<Arc<Archive>>,
+    /// Answers queries for the whole mesh.
+    pub queries: Arc<QueryService>,
+    pub seen: watch::Receiver<Arc<Seen>>,
+    pub metrics: Arc<Metrics>,
+    /// The mesh-wide settings, which can change.
+    pub settings: Arc<SharedSettings>,
+    /// The rows that all nodes share, such as tokens and limits.
+    pub policies: Policies,
+    /// Whether the node has reached its mesh.
+    pub join: watch::Receiver<Join>,
+    pub net: Arc<logmesh_net::Net>,
+    pub gossip: Arc<logmesh_gossip::Gossip>,
+    /// Limits backups and restores.
+    pub transfers: Transfers,
+    /// The deletions that this node applies.
+    pub deleted: watch::Receiver<Deleted>,
+}
+
+impl Services {
+    /// Returns the running members that know neither the filters nor the samples of rules.
+    pub fn members_without_filters(&self) -> Vec<NodeId> {
+        let seen = self.seen.borrow();
+        let live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node);
+        live.filter(|node| seen.facts.get(node).is_some_and(|facts| !facts.contains_key(OUTLOOK))).collect()
+    }
+}

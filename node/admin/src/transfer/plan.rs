@@ -1,0 +1,207 @@
+//! Decides which parts of a snapshot a restore applies. It does no I/O.
+//!
+//! As between nodes, the later change wins. After a *rewind*, the snapshot wins instead. Neither deletes records, takes back an
+//! erasure, or revives a revoked token.
+
+mod archived;
+mod retention;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use logmesh_access::TOKEN_ROWS;
+use logmesh_api::transfer::{StateReport, StateRequest};
+use logmesh_intake::forwarders::key;
+use logmesh_intake::rules::{self, idle};
+use logmesh_protocol::deletion::Deletion;
+use logmesh_protocol::mesh_settings::MeshSetting;
+use logmesh_protocol::policy::{PolicyRow, PolicyTable};
+use logmesh_protocol::retention::Terms;
+use logmesh_protocol::segment::Window;
+use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::clock::rfc3339;
+use logmesh_runtime::snapshot::Snapshot;
+
+pub(super) use self::archived::with_archived;
+
+/// The changes of a restore, in the order in which they are made.
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    pub(super) settings: Vec<(MeshSetting, u64)>,
+    /// The policies on which the life of records and deletions depends. New classes keep their numbers.
+    pub(super) retention_rows: Vec<PolicyRow>,
+    /// New terms of classes.
+    pub(super) classes: Vec<(String, Terms)>,
+    /// New rows and cancellations.
+    pub(super) deletions: Vec<Deletion>,
+    /// The size of the table of deletions afterwards.
+    pub(super) deletions_afterwards: usize,
+    pub(super) policies: Vec<PolicyRow>,
+    pub(super) report: StateReport,
+}
+
+/// The properties of a mesh that decide whether a snapshot fits it.
+#[derive(Clone, Debug)]
+pub(super) struct Facts {
+    pub(super) now: Timestamp,
+    /// The number of members that hold copies.
+    pub(super) holders: u64,
+    /// The oldest hour of the default class that the mesh has.
+    pub(super) oldest: Option<Window>,
+    /// The id of the token that runs the restore.
+    pub(super) token: Option<String>,
+    /// Whether the restore gives the mesh the archive of the backup.
+    pub(super) joins_archive: bool,
+}
+
+/// The inputs of a plan.
+#[derive(Clone, Copy)]
+struct Inputs<'a> {
+    present: &'a Snapshot,
+    backup: &'a Snapshot,
+    request: &'a StateRequest,
+    facts: &'a Facts,
+}
+
+/// How a kind of policy is restored.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// It is about the nodes of the old mesh, or [`retention`] restores it.
+    Skipped,
+    /// The later change always wins.
+    Merged(&'static str),
+    /// A rewind takes later changes back.
+    Rewound(&'static str),
+}
+
+impl Plan {
+    pub(super) fn new(present: &Snapshot, backup: &Snapshot, request: &StateRequest, facts: &Facts) -> Self {
+        let (inputs, mut plan) = (Inputs { present, backup, request, facts }, Self::default());
+        if let Some(until) = request.restored_until {
+            plan.end_evictions(inputs, until);
+            return plan;
+        }
+        plan.add_retentions(inputs);
+        plan.add_deletions(inputs);
+        if request.rewinds {
+            plan.cancel_deletions(inputs);
+        }
+        if request.has_policies {
+            plan.add_policies(inputs);
+        }
+        plan
+    }
+
+    fn add_deletions(&mut self, Inputs { present, backup, request, .. }: Inputs<'_>) {
+        self.deletions_afterwards = present.deletions.rows().count();
+        for row in backup.deletions.rows().filter(|row| has_tenant(request, row)) {
+            self.deletions_afterwards += usize::from(present.deletions.row(row.id()).is_none());
+            self.deletions.extend(present.deletions.lacks(row).then(|| row.clone()));
+        }
+        if !self.deletions.is_empty() {
+            self.report.changes.push(format!("delete requests and erasures: {} restored", self.deletions.len()));
+        }
+    }
+
+    /// Cancels the requests that the backup lacks.
+    fn cancel_deletions(&mut self, Inputs { present, backup, request, .. }: Inputs<'_>) {
+        let requests = present.deletions.rows().filter(|row| row.applies() && !row.is_erasure());
+        let selected = requests.filter(|row| has_tenant(request, row) && request.range.overlaps(row.start, row.end));
+        for row in selected.filter(|row| backup.deletions.row(row.id()).is_none()) {
+            let shown = format!("delete request {} of tenant {} from {}", row.id(), row.tenant, rfc3339(row.created));
+            if present.deletions.row(row.erasure().id()).is_some() {
+                let instead = "to read them, restore this backup with --rewind into a new mesh";
+                self.report.notes.push(format!("{shown}: its records are erased and stay so; {instead}"));
+            } else {
+                self.report.changes.push(format!("{shown}: cancelled, so its records return"));
+                self.deletions.push(Deletion { is_cancelled: true, ..row.clone() });
+            }
+        }
+    }
+
+    fn add_policies(&mut self, Inputs { present, backup, request, facts }: Inputs<'_>) {
+        let table = &present.policies;
+        let own_token = facts.token.as_ref().map(|id| format!("{TOKEN_ROWS}{id}"));
+        let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
+        for row in backup.policies.rows().filter(|row| !row.is_over(facts.now)) {
+            let is_new = table.row(&row.key).is_none_or(|known| !known.includes(row));
+            match kind_of(&row.key) {
+                Kind::Skipped => {}
+                Kind::Rewound(noun) if request.rewinds && table.row(&row.key).is_some() => {
+                    self.rewind(table, (noun, &row.key), Some(row), facts.now);
+                }
+                Kind::Merged(_) if is_new && own_token.as_ref() == Some(&row.key) => {
+                    self.report
+                        .notes
+                        .push("the backup has revoked the token of this command; it stays valid".to_owned());
+                }
+                Kind::Merged(noun) | Kind::Rewound(noun) if is_new => {
+                    *counts.entry(noun).or_default() += u64::from(row.value.is_some());
+                    self.policies.push(row.clone());
+                }
+                Kind::Merged(_) | Kind::Rewound(_) => {}
+            }
+        }
+        let later = table.rows().filter(|row| request.rewinds && backup.policies.row(&row.key).is_none());
+        for row in later {
+            if let Kind::Rewound(noun) = kind_of(&row.key) {
+                self.rewind(table, (noun, &row.key), None, facts.now);
+            }
+        }
+        // The mark of a rule is about the definition that the restore replaces. The nodes write a new one.
+        let names = self.policies.iter().filter_map(|row| row.key.strip_prefix(rules::PREFIX));
+        let marks = Vec::from_iter(names.map(idle::key).filter(|key| table.get(key).is_some()));
+        self.policies.extend(marks.iter().filter_map(|key| table.remove(key)));
+        let counts = counts.into_iter().filter(|(_, count)| *count > 0);
+        self.report.changes.extend(counts.map(|(noun, count)| format!("{noun}: {count} restored")));
+    }
+
+    /// Gives a key the value that it has in the backup.
+    fn rewind(&mut self, table: &PolicyTable, (noun, key): (&str, &str), old: Option<&PolicyRow>, now: Timestamp) {
+        let value = old.and_then(|row| row.value.as_deref());
+        let (row, verb) = match value {
+            _ if table.get(key) == value => return,
+            Some(value) => (table.put(key, value.to_owned(), old.map(|row| row.expires), now).ok(), "set back"),
+            None => (table.remove(key), "removed"),
+        };
+        match row {
+            Some(row) => {
+                self.report.changes.push(format!("{noun}: {key} {verb}"));
+                self.policies.push(row);
+            }
+            None => self.report.notes.push(format!("{key} was not restored, because the mesh has too many policies")),
+        }
+    }
+}
+
+fn has_tenant(request: &StateRequest, row: &Deletion) -> bool {
+    request.tenants.is_empty() || request.tenants.contains(&row.tenant)
+}
+
+fn kind_of(key: &str) -> Kind {
+    KINDS.iter().find(|(prefix, _)| key.starts_with(prefix)).map_or(Kind::Merged("other policies"), |(_, kind)| *kind)
+}
+
+/// The beginnings of keys. The first that matches applies.
+const KINDS: &[(&str, Kind)] = &[
+    (TOKEN_ROWS, Kind::Merged("tokens")),
+    (key::PREFIX, Kind::Merged("enrolment keys and revocations")),
+    ("history/", Kind::Merged("entries of the history")),
+    ("limit/", Kind::Rewound("limits")),
+    ("rule/", Kind::Rewound("rules")),
+    ("rule-matched/", Kind::Skipped),
+    ("rule-group/", Kind::Rewound("groups of alerting rules")),
+    ("receiver/", Kind::Rewound("receivers")),
+    ("silence/", Kind::Rewound("silences")),
+    ("view/", Kind::Rewound("views")),
+    ("dashboard/", Kind::Rewound("versions of dashboards")),
+    ("baseline/", Kind::Rewound("versions of baselines")),
+    ("field/", Kind::Rewound("saved fields")),
+    ("retention/assigned/", Kind::Rewound("assignments of classes")),
+    ("retention/evicted/", Kind::Merged("warnings about evicted hours")),
+    ("retention/", Kind::Skipped),
+    ("placement/", Kind::Skipped),
+    ("deletions/", Kind::Skipped),
+    ("archive/", Kind::Skipped),
+];

@@ -1,0 +1,160 @@
+//! Shared views, as rows of the policies. Releases without views pass these rows on unchanged.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use logmesh_api::views::View;
+use logmesh_protocol::policy::PolicyRow;
+use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::policies::slots::Rank;
+use logmesh_runtime::policies::{PolicyError, PolicyTable};
+use thiserror::Error;
+
+/// The views in a table of policies.
+pub struct Views<'a> {
+    table: &'a PolicyTable,
+    /// The keys and the views, the newest first. After a partition, several can have the same id.
+    rows: Vec<(&'a str, View)>,
+}
+
+impl<'a> Views<'a> {
+    /// Reads the views.
+    pub fn of(table: &'a PolicyTable) -> Self {
+        let read = |(key, text): (&'a str, &str)| Some((key, serde_json::from_str::<View>(text).ok()?));
+        let mut rows: Vec<_> = table.with_prefix(PREFIX).filter_map(read).collect();
+        rows.sort_by_key(|(key, _)| Reverse(table.row(key).map(|row| row.version)));
+        Self { table, rows }
+    }
+
+    /// Returns the views of `tenants` that a token with `selector` may see, in the order of their names.
+    pub fn visible(&self, tenants: &[String], selector: Option<&str>) -> Vec<View> {
+        let mut seen = BTreeSet::new();
+        let newest = self.rows.iter().map(|(_, view)| view).filter(|view| seen.insert(view.id.clone()));
+        let is_allowed = |view: &&View| may_see(selector, view.selector.as_deref());
+        let mut views: Vec<_> =
+            newest.filter(|view| tenants.contains(&view.tenant)).filter(is_allowed).cloned().collect();
+        views.sort_by_cached_key(|view| (view.name.to_lowercase(), view.id.clone()));
+        views
+    }
+
+    /// Returns the keys of the view with this id, the newest first.
+    pub fn keys_of(&self, id: &str) -> impl Iterator<Item = &'a str> {
+        self.rows.iter().filter(move |(_, view)| view.id == id).map(|(key, _)| *key)
+    }
+
+    /// Returns the row that adds `view`, or that replaces the view with the same id.
+    pub fn put(&self, view: &View, rank: Rank, now: Timestamp) -> Result<PolicyRow, ViewError> {
+        let text = serde_json::to_string(view).expect("plain fields can be written as JSON");
+        if text.len() > VIEW_BYTES_MAX {
+            return Err(ViewError::TooLarge(text.len()));
+        }
+        let known = self.keys_of(&view.id).next().map(str::to_owned);
+        let key = known.map_or_else(|| self.free_key(view, rank), Ok)?;
+        Ok(self.table.put(&key, text, None, now).map_err(PolicyError::from)?)
+    }
+
+    fn free_key(&self, view: &View, rank: Rank) -> Result<String, ViewError> {
+        let is_alike = |other: &&View| other.tenant == view.tenant && other.selector == view.selector;
+        let ids: BTreeSet<_> = self.rows.iter().map(|(_, view)| view).filter(is_alike).map(|view| &view.id).collect();
+        if ids.len() >= TENANT_VIEWS_MAX {
+            return Err(ViewError::TenantFull);
+        }
+        rank.free_key(self.table, PREFIX, SLOTS, &view.id).ok_or(ViewError::MeshFull)
+    }
+}
+
+/// Returns whether a token with `selector` sees what a token with the selector `author` has saved. A query can quote lines,
+/// so a token with a selector sees only what was saved with the same one.
+pub(crate) fn may_see(selector: Option<&str>, author: Option<&str>) -> bool {
+    selector.is_none() || selector == author
+}
+
+/// Why a view is not saved.
+#[derive(Debug, PartialEq, Eq, Error)]
+#[expect(missing_docs, reason = "the messages explain the variants")]
+pub enum ViewError {
+    #[error("the view takes {0} bytes, and can have at most {VIEW_BYTES_MAX}; shorten its query")]
+    TooLarge(usize),
+    #[error("this tenant has its maximum of {TENANT_VIEWS_MAX} views; remove one")]
+    TenantFull,
+    #[error("the mesh has its maximum of {SLOTS} views; remove one")]
+    MeshFull,
+    #[error(transparent)]
+    Policy(#[from] PolicyError),
+}
+
+/// The beginning of the keys of views.
+pub const PREFIX: &str = "view/";
+/// Maximum views of all tenants, and the number of their keys: an eighth of the rows that the policies can have.
+const SLOTS: usize = if cfg!(test) { 12 } else { 4096 };
+/// Maximum views of a tenant, for each selector.
+const TENANT_VIEWS_MAX: usize = if cfg!(test) { 5 } else { 200 };
+/// Maximum size of a view as JSON. All slots together take a quarter of the bytes that the policies can have.
+const VIEW_BYTES_MAX: usize = 4 << 10;
+
+#[cfg(test)]
+mod tests {
+    use logmesh_runtime::policies::slots::id_of;
+
+    use super::*;
+
+    fn view(tenant: &str, name: &str, parameters: &str) -> View {
+        let [id, tenant, name, parameters] = [&id_of(tenant, None, name), tenant, name, parameters].map(str::to_owned);
+        View { id, tenant, name, parameters, ..View::default() }
+    }
+
+    fn save(table: &mut PolicyTable, position: usize, view: &View, nanos: i64) -> Result<(), ViewError> {
+        let row = Views::of(table).put(view, Rank { position, members: 2 }, Timestamp::from_nanos(nanos))?;
+        table.merge([row]);
+        Ok(())
+    }
+
+    fn listed(table: &PolicyTable, tenant: &str) -> Vec<String> {
+        let views = Views::of(table).visible(&[tenant.to_owned()], None);
+        views.iter().map(|view| format!("{}{}", view.name, view.parameters)).collect()
+    }
+
+    #[test]
+    fn both_sides_of_a_partition_keep_their_views_and_the_newer_of_a_name_wins() {
+        let [mut one, mut other] = [(); 2].map(|()| PolicyTable::default());
+        for name in ["a", "b", "c", "d", "same"] {
+            save(&mut one, 0, &view("t", name, "1"), 1).unwrap();
+        }
+        for name in ["e", "f", "g", "h", "same"] {
+            save(&mut other, 1, &view("t", name, "2"), 2).unwrap();
+        }
+        one.merge(other.rows().cloned());
+        assert_eq!(listed(&one, "t"), ["a1", "b1", "c1", "d1", "e2", "f2", "g2", "h2", "same2"]);
+        save(&mut one, 0, &view("t", "same", "3"), 0).unwrap();
+        assert_eq!(listed(&one, "t").last().unwrap(), "same3", "a wrong clock does not hide a change");
+        assert_eq!(Views::of(&one).keys_of(&id_of("t", None, "same")).count(), 2);
+    }
+
+    #[test]
+    fn neither_changes_nor_partitions_take_more_than_the_slots() {
+        let mut all = PolicyTable::default();
+        for side in 0..20 {
+            let mut table = PolicyTable::default();
+            for at in 0..30 {
+                let view = view("t", &format!("{side} {at}"), "");
+                save(&mut table, side % 2, &view, 1).unwrap();
+                let removal = Views::of(&table).keys_of(&view.id).next().and_then(|key| table.remove(key));
+                table.merge(removal);
+            }
+            all.merge(table.rows().cloned());
+        }
+        assert_eq!(all.rows().count(), SLOTS);
+    }
+
+    #[test]
+    fn each_limit_refuses_only_further_views() {
+        let table = &mut PolicyTable::default();
+        let mut fill = |tenant| (0..).find_map(|at| save(table, 0, &view(tenant, &at.to_string(), ""), 1).err());
+        let refusals = ["a", "b", "c"].map(&mut fill);
+        assert_eq!(refusals, [ViewError::TenantFull, ViewError::TenantFull, ViewError::MeshFull].map(Some));
+        assert_eq!(table.rows().count(), SLOTS);
+        assert_eq!(save(table, 0, &view("a", "0", "changed"), 1), Ok(()));
+        let large = view("a", "0", &"x".repeat(VIEW_BYTES_MAX));
+        assert!(matches!(save(table, 0, &large, 1), Err(ViewError::TooLarge(_))));
+    }
+}

@@ -1,0 +1,131 @@
+//! Reads and writes the files of dashboards. JSON is read as YAML.
+
+use logmesh_api::alerts::groups::quoted;
+use logmesh_api::dashboards::{DASHBOARD_BYTES_MAX, Dashboard};
+use logmesh_runtime::yaml::{self, Mistake, Node, Reader, Value};
+use serde_json::Value as Json;
+
+/// Returns the checked dashboards of a file, or its first mistake.
+pub(super) fn read(bytes: &[u8]) -> Result<Vec<Dashboard>, String> {
+    let documents = load(&mut yaml::decode(bytes).map_err(|mistake| mistake.to_string())?)?;
+    if documents.is_empty() {
+        return Err("the file has no dashboard".to_owned());
+    }
+    let read = |node: &Node| {
+        if GRAFANA_FIELDS.iter().any(|field| node.entry(field).is_some()) {
+            return Err("this looks like a dashboard of Grafana; use `logmesh dashboard import`".to_owned());
+        }
+        let json = typed(node, Shape::Map).map_err(|mistake| mistake.to_string())?;
+        serde_json::from_value::<Dashboard>(json).map_err(|error| error.to_string())?.checked()
+    };
+    documents.iter().map(read).collect()
+}
+
+/// Returns the documents of a text.
+pub(super) fn load(text: &mut String) -> Result<Vec<Node>, String> {
+    Reader::new(ALIASED_BYTES_MAX).load(text).map_err(|mut mistake| {
+        yaml::explain(text, &mut mistake);
+        mistake.to_string()
+    })
+}
+
+/// The type of a field. YAML itself has only texts here, so that a title can be `404`.
+#[derive(Clone, Copy)]
+enum Shape {
+    Text,
+    Texts,
+    Number,
+    Flag,
+    Map,
+    Maps,
+    /// Texts by their names.
+    Named,
+}
+
+impl Shape {
+    fn of(field: &str) -> Self {
+        match field {
+            "by" | "merge" | "columns" | "values" | "default" => Self::Texts,
+            "x" | "y" | "w" | "h" | "top" => Self::Number,
+            "shared" | "multiple" => Self::Flag,
+            "panels" | "variables" | "more" => Self::Maps,
+            "quality" => Self::Named,
+            _ => Self::Text,
+        }
+    }
+}
+
+fn typed(node: &Node, shape: Shape) -> Result<Json, Mistake> {
+    let field = |(key, value): &(Node, Node)| {
+        let name = key.text().unwrap_or_default();
+        let in_field =
+            |Mistake { line, column, message }| Mistake { line, column, message: format!("{name}: {message}") };
+        let inner = if matches!(shape, Shape::Named) { Shape::Text } else { Shape::of(name) };
+        Ok((name.to_owned(), typed(value, inner).map_err(in_field)?))
+    };
+    match (shape, &*node.value) {
+        (Shape::Map | Shape::Named, Value::Map(entries)) => {
+            entries.iter().filter(|(_, value)| !value.is_null()).map(field).collect()
+        }
+        (Shape::Map, _) => Err(node.error("expected fields, such as name or title")),
+        (Shape::Named, _) => Err(node.error("expected fields, such as id or outcome")),
+        (Shape::Maps, Value::List(items)) => items.iter().map(|item| typed(item, Shape::Map)).collect(),
+        (Shape::Maps, _) => Err(node.error("expected a list")),
+        (Shape::Texts, Value::List(items)) => items.iter().map(|item| typed(item, Shape::Text)).collect(),
+        (Shape::Texts, _) => Ok(Json::Array(vec![typed(node, Shape::Text)?])),
+        (Shape::Text, _) => node.text().map(Json::from).ok_or_else(|| node.error(TEXT_EXPECTED)),
+        (Shape::Number, _) => parse::<i32>(node, "expected a whole number"),
+        (Shape::Flag, _) => parse::<bool>(node, "expected true or false"),
+    }
+}
+
+fn parse<T: std::str::FromStr + Into<Json>>(node: &Node, why: &str) -> Result<Json, Mistake> {
+    node.text().and_then(|text| text.parse::<T>().ok()).map(Into::into).ok_or_else(|| node.error(why))
+}
+
+/// Returns a dashboard as YAML, with the fields in the order of their types.
+pub(super) fn to_yaml(dashboard: &Dashboard) -> String {
+    let mut json = serde_json::to_string(dashboard).expect("all maps have text as keys");
+    // JSON is YAML, too.
+    load(&mut json).ok().and_then(|mut documents| documents.pop()).map_or(json, |node| lines_of(&node).join("\n"))
+}
+
+fn lines_of(map: &Node) -> Vec<String> {
+    let Value::Map(entries) = &*map.value else { return vec![inline(map, Shape::Text)] };
+    let mut lines = Vec::new();
+    for (key, value) in entries {
+        let (name, shape) = (inline(key, Shape::Text), Shape::of(key.text().unwrap_or_default()));
+        match (shape, &*value.value) {
+            (Shape::Maps, Value::List(items)) if !items.is_empty() => {
+                lines.push(format!("{name}:"));
+                let indent = |(at, line)| format!("  {} {line}", if at == 0 { '-' } else { ' ' });
+                lines.extend(items.iter().flat_map(|item| lines_of(item).into_iter().enumerate().map(indent)));
+            }
+            _ => lines.push(format!("{name}: {}", inline(value, shape))),
+        }
+    }
+    lines
+}
+
+fn inline(node: &Node, shape: Shape) -> String {
+    let entry = |(key, value): &(Node, Node)| format!("{}: {}", inline(key, shape), inline(value, shape));
+    match &*node.value {
+        Value::Null => "null".to_owned(),
+        Value::Text(text) if matches!(shape, Shape::Number | Shape::Flag) || is_plain(text) => text.clone(),
+        Value::Text(text) => quoted(text),
+        Value::List(items) => format!("[{}]", Vec::from_iter(items.iter().map(|item| inline(item, shape))).join(", ")),
+        Value::Map(entries) => format!("{{{}}}", Vec::from_iter(entries.iter().map(entry)).join(", ")),
+    }
+}
+
+/// Returns whether common readers of YAML take a text without quotes for a text.
+fn is_plain(text: &str) -> bool {
+    let is_keyword = ["null", "true", "false", "yes", "no", "on", "off"].iter().any(|it| text.eq_ignore_ascii_case(it));
+    let has_only_words = text.chars().all(|c| c.is_alphanumeric() || matches!(c, ' ' | '_' | '-'));
+    text.starts_with(char::is_alphabetic) && !text.ends_with(' ') && has_only_words && !is_keyword
+}
+
+const TEXT_EXPECTED: &str = "expected a text; put quotes around a value that begins with { or [";
+const GRAFANA_FIELDS: [&str; 5] = ["schemaVersion", "templating", "__inputs", "dashboard", "apiVersion"];
+/// Maximum bytes that the aliases of a file stand for: as much as the dashboards of a tenant.
+const ALIASED_BYTES_MAX: usize = 200 * DASHBOARD_BYTES_MAX;

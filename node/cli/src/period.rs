@@ -1,0 +1,72 @@
+//! The time range that a command searches: `--since`, `--from` and `--to`.
+
+use std::time::Duration;
+
+use clap::Args;
+use jiff::tz::TimeZone;
+use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_runtime::config::{parse_duration, show_duration};
+
+/// The time range that a command searches.
+#[derive(Clone, Debug, Args)]
+pub(super) struct Period {
+    /// How far back to search, such as 15m, 6h, 7d or 1w
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration, conflicts_with = "from")]
+    pub(super) since: Duration,
+    /// Search from this time, such as '2026-11-23 14:00' (local time) or 2026-11-23T14:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub(super) from: Option<i64>,
+    /// Search up to this time [default: now]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub(super) to: Option<i64>,
+}
+
+impl Period {
+    /// Returns the start and the end. The end can lie before the start, because the user may have typed both.
+    pub(super) fn range(&self, now: Timestamp) -> TimeRange {
+        let end = self.to.map_or(now, Timestamp::from_nanos);
+        let start = self.from.map_or_else(|| end.min(now).saturating_sub(self.since), Timestamp::from_nanos);
+        TimeRange { start, end }
+    }
+
+    /// Returns the range as the parameters of a request. The node's clock decides the ends that are not given.
+    pub(super) fn parameters(&self) -> Vec<(&'static str, String)> {
+        let start = self.from.map_or_else(|| ("since", show_duration(self.since)), |from| ("start", from.to_string()));
+        [start].into_iter().chain(self.to.map(|to| ("end", to.to_string()))).collect()
+    }
+}
+
+/// Returns the time of this machine.
+pub(super) fn now() -> Timestamp {
+    Timestamp::from_nanos(i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX))
+}
+
+/// Parses nanoseconds since 1970, RFC 3339 or a local time. Returns nanoseconds since 1970.
+pub(super) fn parse_time(typed: &str) -> Result<i64, String> {
+    if let Ok(nanos) = typed.parse() {
+        return Ok(nanos);
+    }
+    let timestamp = typed.parse::<jiff::Timestamp>().or_else(|_| {
+        let local = typed.parse::<jiff::civil::DateTime>()?;
+        local.to_zoned(TimeZone::system()).map(|zoned| zoned.timestamp())
+    });
+    let timestamp = timestamp.map_err(|_: jiff::Error| {
+        format!("{typed:?} is not a time; write it like '2026-11-23 14:00' or 2026-11-23T14:00:00Z")
+    })?;
+    i64::try_from(timestamp.as_nanosecond()).map_err(|_| format!("{typed:?} is too far away"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_read_in_each_form() {
+        assert_eq!(parse_time("17"), Ok(17));
+        assert_eq!(parse_time("1970-01-01T01:00:00+01:00"), Ok(0));
+        assert!(parse_time("2026-11-23 14:00").is_ok());
+        for bad in ["", "yesterday", "2026-13-01T00:00:00Z", "9999-12-31T00:00:00Z"] {
+            assert!(parse_time(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! `logmesh token`: creates, lists and revokes the tokens of clients.
+
+use std::io::Write;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use jiff::Timestamp;
+use logmesh_api::tokens::{Grant, NewToken, PATH};
+
+use super::client::Target;
+use super::output::{printable, stderr, stdout, table};
+use super::{Exit, Failure};
+
+/// Creates, lists and revokes tokens.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct Token {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Create a token that is valid on all nodes, and print it
+    Create(Create),
+    /// List all tokens, without their secrets
+    List(Target),
+    /// Revoke a token on all nodes
+    Revoke(Revoke),
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+struct Create {
+    /// A right of the token. Can be repeated. An admin has all rights for all tenants
+    #[arg(long, required = true, value_delimiter = ',', value_parser = ["push", "read", "save", "alert", "delete", "metrics", "admin"])]
+    right: Vec<String>,
+    /// A tenant for which the token is valid. Can be repeated [default: default]
+    #[arg(long, value_delimiter = ',', value_name = "NAME")]
+    tenant: Vec<String>,
+    /// Make the token valid for all tenants
+    #[arg(long, conflicts_with = "tenant")]
+    all_tenants: bool,
+    /// Restrict a read token to the streams that match, such as '{namespace="shop"}'
+    #[arg(long)]
+    selector: Option<String>,
+    /// How long the token is valid [default: 30d]
+    #[arg(long, value_name = "DURATION")]
+    expires: Option<String>,
+    /// The person or program that uses the token, for the list and the audit trail
+    #[arg(long)]
+    name: Option<String>,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Debug, Args)]
+struct Revoke {
+    /// The id that `logmesh token list` shows, or the whole token
+    id: String,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Token {
+    /// Sends the request to one node, which informs the others.
+    pub(super) fn run(self) -> Result<Exit, Failure> {
+        match self.action {
+            Action::Create(create) => create.run(),
+            Action::List(target) => list(&target),
+            Action::Revoke(revoke) => revoke.run(),
+        }
+    }
+}
+
+impl Create {
+    /// Prints only the token to the standard output, so that it can be redirected to a file.
+    fn run(self) -> Result<Exit, Failure> {
+        let mut parameters = vec![("all_tenants", if self.all_tenants { "true" } else { "false" })];
+        for (name, values) in [
+            ("right", self.right.as_slice()),
+            ("tenant", self.tenant.as_slice()),
+            ("selector", self.selector.as_slice()),
+            ("expires", self.expires.as_slice()),
+            ("name", self.name.as_slice()),
+        ] {
+            parameters.extend(values.iter().map(|value| (name, value.as_str())));
+        }
+        let client = self.target.client(ANSWER_TIMEOUT)?;
+        let answer = client.post(PATH, &parameters, &[], b"")?.accepted(&client).map_err(Failure::of_arguments)?;
+        let created: NewToken = answer.json(&client)?;
+        writeln!(stdout(), "{}", printable(&created.token))?;
+        let expires = printable(&expiry(&created.grant));
+        writeln!(stderr(), "Save this token now; it cannot be shown again. It expires on {expires}.")?;
+        Ok(Exit::Done)
+    }
+}
+
+impl Revoke {
+    fn run(self) -> Result<Exit, Failure> {
+        // The secret part of a whole token must not reach the audit trail.
+        let id = self.id.split('_').nth(1).unwrap_or(&self.id);
+        let client = self.target.client(ANSWER_TIMEOUT)?;
+        client.delete(PATH, &[("id", id)], &[])?.accepted(&client)?;
+        let note = "a node that is away accepts it until it reaches another node";
+        writeln!(stdout(), "token {} is revoked; {note}", printable(id))?;
+        Ok(Exit::Done)
+    }
+}
+
+fn list(target: &Target) -> Result<Exit, Failure> {
+    let client = target.client(ANSWER_TIMEOUT)?;
+    let tokens: Vec<Grant> = client.get(PATH, &[], &[])?.accepted(&client)?.json(&client)?;
+    let mut rows = vec![["ID", "NAME", "RIGHTS", "TENANTS", "EXPIRES", "SELECTOR"].map(str::to_owned).to_vec()];
+    rows.extend(tokens.into_iter().map(row));
+    write!(stdout(), "{}", table(&rows))?;
+    Ok(Exit::Done)
+}
+
+fn row(grant: Grant) -> Vec<String> {
+    let (expiry, rights) = (expiry(&grant), grant.rights.join(","));
+    let tenants = grant.tenants.map_or("(all)".to_owned(), |tenants| tenants.join(","));
+    let cells = [grant.id.unwrap_or_default(), grant.name, rights, tenants, expiry, grant.selector.unwrap_or_default()];
+    cells.iter().map(|cell| printable(cell)).collect()
+}
+
+fn expiry(grant: &Grant) -> String {
+    let expires = grant.expires.as_deref().unwrap_or("-");
+    let Ok(time) = expires.parse::<Timestamp>() else { return expires.to_owned() };
+    format!("{}{}", time.strftime("%F %R UTC"), if time < Timestamp::now() { " (expired)" } else { "" })
+}
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const EXAMPLES: &str = "\
+Examples:
+  export LOGMESH_TOKEN=$(cat data/admin.token)    # each node writes an admin token to its data directory
+  logmesh token create --name vector --tenant shop --right push --expires 90d
+  logmesh token create --name anna --tenant shop --right read --selector '{namespace=\"cart\"}'";
