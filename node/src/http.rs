@@ -31,6 +31,7 @@ mod read;
 mod receivers;
 mod refusal;
 mod retention;
+mod route;
 mod routes;
 mod ruler;
 mod rules;

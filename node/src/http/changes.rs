@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use axum::extract::{ConnectInfo, FromRequestParts, State};
+use axum::extract::{ConnectInfo, Extension, FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use logmesh_admin::changes::{self, Author, Change, ChangeError, Depth, Turn};
@@ -29,6 +29,9 @@ pub(super) enum Kind {
     Set,
 }
 
+/// The methods and paths that have a preview, each with its change, or `None` for an undo.
+pub(super) type Previews = Vec<(&'static str, &'static str, Option<Kind>)>;
+
 /// `GET /logmesh/v1/history`
 pub(super) async fn history(State(app): State<SharedApp>) -> SortedJson<History> {
     SortedJson(changes::list(&app))
@@ -48,23 +51,15 @@ pub(super) async fn undo(
 /// `POST` and `DELETE /logmesh/v1/preview/…`, with the parameters of the route that makes the change.
 pub(super) async fn preview(
     State(app): State<SharedApp>,
+    Extension(previews): Extension<Previews>,
     method: Method,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<SortedJson<Effect>, Refused> {
-    let kind = match (uri.path().strip_prefix(PREVIEW_PATH).unwrap_or_default(), method == Method::POST) {
-        ("/undo", true) => return Ok(SortedJson(changes::preview_undo(&app).await?)),
-        ("/rules", true) => Kind::AddRule,
-        ("/rules", false) => Kind::RemoveRule,
-        ("/limits", true) => Kind::SetLimit,
-        ("/limits", false) => Kind::UnsetLimit,
-        ("/retention", true) => Kind::DefineClass,
-        ("/retention/apply", true) => Kind::ConfirmClass,
-        ("/retention/assignments", true) => Kind::Assign,
-        ("/retention/assignments", false) => Kind::Unassign,
-        ("/settings", true) => Kind::Set,
-        _ => return Err(Refused::new(StatusCode::NOT_FOUND, "this request has no preview")),
-    };
+    let wanted = uri.path().replacen(PREVIEW_PATH, "/logmesh/v1", 1);
+    let found = previews.iter().find(|(name, path, _)| method.as_str().eq_ignore_ascii_case(name) && *path == wanted);
+    let (.., kind) = *found.ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, "this request has no preview"))?;
+    let Some(kind) = kind else { return Ok(SortedJson(changes::preview_undo(&app).await?)) };
     // A 404 tells commands that a node has no previews.
     let change = read(&app, kind, &uri).await.map_err(|refused| match refused.status() {
         StatusCode::NOT_FOUND => Refused::new(StatusCode::CONFLICT, refused.to_string()),

@@ -1,20 +1,15 @@
-//! The OpenAPI description of the routes under `/logmesh/v1`. Rights come from the table of routes, and schemas from the types.
+//! The OpenAPI description of the routes under `/logmesh/v1`. Schemas come from the types.
 
-mod changes;
-mod operation;
-mod reads;
-mod shapes;
-
-use logmesh_access::{Right, Rule};
+use logmesh_access::Rule;
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use self::operation::{Content, Operation, Parameter};
+use super::route::{Content, Parameter, Route};
 
-/// Returns the description, in OpenAPI 3.1. `routes` are the paths of the router with their rules.
-pub(super) fn describe(routes: &[(&str, Rule)]) -> Value {
+/// Returns the description, in OpenAPI 3.1.
+pub(super) fn describe(routes: Vec<Route>) -> Value {
     let settings = SchemaSettings::draft2020_12().with_transform(RecursiveTransform(without_rust));
     let mut writer = Writer {
         requests: settings.clone().with(|it| it.inline_subschemas = true).into_generator(),
@@ -24,8 +19,8 @@ pub(super) fn describe(routes: &[(&str, Rule)]) -> Value {
             .into_generator(),
     };
     let mut paths = json!({});
-    for operation in reads::all().into_iter().chain(changes::all()).flat_map(Operation::with_variants) {
-        paths[&operation.path][operation.method] = writer.operation(&operation, rule_of(routes, &operation));
+    for operation in routes.into_iter().filter(|route| !route.method.is_empty()).flat_map(Route::with_variants) {
+        paths[&operation.path][operation.method] = writer.operation(&operation, operation.group.rule);
     }
     let bearer =
         json!({ "type": "http", "scheme": "bearer", "description": "A node on loopback needs none by default." });
@@ -44,8 +39,8 @@ struct Writer {
 }
 
 impl Writer {
-    fn operation(&mut self, operation: &Operation, rule: Rule) -> Value {
-        let Operation { id, summary, path, body, answer, is_form, .. } = operation;
+    fn operation(&mut self, operation: &Route, rule: Rule) -> Value {
+        let Route { id, summary, path, body, answer, is_form, .. } = operation;
         let is_in_path = |parameter: &Parameter| path.contains(&format!("{{{}}}", parameter.name));
         let (in_form, in_url): (Vec<&Parameter>, _) =
             operation.parameters.iter().partition(|it| *is_form && !is_in_path(it));
@@ -100,17 +95,6 @@ fn content(generator: &mut SchemaGenerator, Content { media_type, schema }: &Con
     let mut schema = schema(generator);
     generator.transforms_mut().for_each(|transform| transform.transform(&mut schema));
     json!({ *media_type: { "schema": schema } })
-}
-
-/// Returns the rule of an operation. A path with two rules needs `read` for GET, and the other one for changes.
-fn rule_of(routes: &[(&str, Rule)], operation: &Operation) -> Rule {
-    let covers = |route: &str| match route.split_once("{*").or_else(|| route.split_once("{kind}")) {
-        Some((start, _)) => operation.path.starts_with(start),
-        None => route == operation.path,
-    };
-    let rules = routes.iter().filter(|(route, _)| covers(route)).map(|(_, rule)| *rule);
-    let fitting = rules.max_by_key(|rule| (*rule == Rule::Needs(Right::Read)) == (operation.method == "get"));
-    fitting.expect("a test has found the route of each operation")
 }
 
 /// Removes what concerns only readers of the code: defaults for other releases, and sentences with links to items.

@@ -35,11 +35,7 @@ type Routes = Vec<(&'static str, MethodRouter<SharedApp>)>;
 
 /// Returns the routes with alerts, which can quote lines.
 pub(super) fn alerts() -> Routes {
-    vec![
-        (RULES_PATH, get(states::rules)),
-        ("/prometheus/api/v1/alerts", get(states::alerts)),
-        ("/logmesh/v1/alerts/history", get(states::history)),
-    ]
+    vec![(RULES_PATH, get(states::rules)), ("/prometheus/api/v1/alerts", get(states::alerts))]
 }
 
 /// Returns the routes that show groups as they were saved.

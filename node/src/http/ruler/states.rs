@@ -51,7 +51,7 @@ pub(super) async fn alerts(State(app): State<SharedApp>, caller: Caller, uri: Ur
 }
 
 /// `GET /logmesh/v1/alerts/history`
-pub(super) async fn history(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Result<Json<Value>, Refused> {
+pub(crate) async fn history(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Result<Json<Value>, Refused> {
     let params = Params::read(&uri, &Bytes::new());
     let (range, limit) = (params.range(Clock::timestamp(), SINCE)?, params.number("limit")?.unwrap_or(EVENTS));
     if !(1..=EVENTS_MAX).contains(&limit) {

@@ -1,12 +1,25 @@
-//! The description of one method on one path, and its parts.
+//! The declaration of a route. It gives the router, the right and the OpenAPI description, and through these the manual's
+//! reference and the types of the page.
 
+use axum::handler::Handler;
+use axum::routing::{self, MethodRouter};
+use logmesh_access::{Right, Rule};
 use logmesh_api::changes::{Effect, PREVIEW_PATH};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
+use super::changes::Kind;
+use crate::app::SharedApp;
+
 /// A method on a path.
 #[derive(Clone)]
-pub(super) struct Operation {
+pub(super) struct Route {
+    pub(super) group: Group,
+    /// The path in the router.
+    pub(super) pattern: &'static str,
+    pub(super) handlers: MethodRouter<SharedApp>,
+    /// Empty if the route has no description.
     pub(super) method: &'static str,
+    /// The path in the description.
     pub(super) path: String,
     /// The name of the function in a generated client. It must not change.
     pub(super) id: String,
@@ -17,7 +30,16 @@ pub(super) struct Operation {
     pub(super) body: Option<Content>,
     /// `None` for a 204.
     pub(super) answer: Option<Content>,
-    variant: Option<Variant>,
+    pub(super) variant: Option<Variant>,
+}
+
+/// Says which clients may use a route, and on which nodes.
+#[derive(Clone, Copy)]
+pub(super) struct Group {
+    pub(super) rule: Rule,
+    /// Whether the audit trail leaves out its reads.
+    pub(super) is_unaudited: bool,
+    pub(super) needs_member: bool,
 }
 
 /// A parameter in the path, the URL or a form.
@@ -40,38 +62,54 @@ pub(super) struct Content {
 
 /// A further operation with the same parameters.
 #[derive(Clone, Copy)]
-enum Variant {
+pub(super) enum Variant {
     Form,
-    Preview,
+    /// Of this change, or else of an undo.
+    Preview(Option<Kind>),
 }
 
-/// Returns an operation without parameters, body and answer.
-pub(super) fn operation(method: &'static str, path: &str, id: &str, summary: &str) -> Operation {
-    let (path, id, summary) = (path.to_owned(), id.to_owned(), summary.to_owned());
-    Operation {
-        method,
-        path,
-        id,
-        summary,
-        parameters: Vec::new(),
-        is_form: false,
-        body: None,
-        answer: None,
-        variant: None,
-    }
+/// Returns a route without a description, such as one of Loki's.
+pub(super) fn plain(group: Group, pattern: &'static str, handlers: MethodRouter<SharedApp>) -> Route {
+    let (path, (method, id, summary, parameters, is_form, body, answer, variant)) = (pattern.into(), <_>::default());
+    Route { group, pattern, handlers, method, path, id, summary, parameters, is_form, body, answer, variant }
+}
+
+pub(super) fn get<T: 'static>(group: Group, path: Path, handler: impl Handler<T, SharedApp>, id: &str) -> Route {
+    Route { method: "get", id: id.to_owned(), ..plain(group, path, routing::get(handler)) }
+}
+
+pub(super) fn post<T: 'static>(group: Group, path: Path, handler: impl Handler<T, SharedApp>, id: &str) -> Route {
+    Route { method: "post", id: id.to_owned(), ..plain(group, path, routing::post(handler)) }
+}
+
+pub(super) fn delete<T: 'static>(group: Group, path: Path, handler: impl Handler<T, SharedApp>, id: &str) -> Route {
+    Route { method: "delete", id: id.to_owned(), ..plain(group, path, routing::delete(handler)) }
 }
 
 /// Returns a query, which takes GET, and POST with a form.
-pub(super) fn query(path: &str, id: &str, summary: &str) -> Operation {
-    Operation { variant: Some(Variant::Form), ..operation("get", path, id, summary) }
+pub(super) fn query<T: 'static>(path: Path, handler: impl Handler<T, SharedApp>, id: &str) -> Route {
+    let route = get(READ, path, handler.clone(), id);
+    Route { handlers: route.handlers.post(handler), variant: Some(Variant::Form), ..route }
 }
 
-/// Returns a change that has a preview.
-pub(super) fn change(method: &'static str, path: &str, id: &str, summary: &str) -> Operation {
-    Operation { variant: Some(Variant::Preview), ..operation(method, path, id, summary) }
-}
+type Path = &'static str;
 
-impl Operation {
+impl Route {
+    /// Sets the summary.
+    pub(super) fn about(self, summary: &str) -> Self {
+        Self { summary: summary.to_owned(), ..self }
+    }
+
+    /// Gives a change its preview.
+    pub(super) fn previews(self, kind: Option<Kind>) -> Self {
+        Self { variant: Some(Variant::Preview(kind)), ..self }
+    }
+
+    /// Describes one value of `{kind}` in the path. The values must be declared in a row.
+    pub(super) fn of_kind(self, kind: &str) -> Self {
+        Self { path: self.path.replace("{kind}", kind), ..self }
+    }
+
     /// Adds parameters.
     pub(super) fn with(mut self, parameters: &[Parameter]) -> Self {
         self.parameters.extend(parameters);
@@ -97,7 +135,7 @@ impl Operation {
     pub(super) fn with_variants(self) -> impl Iterator<Item = Self> {
         let other = self.variant.map(|variant| match variant {
             Variant::Form => Self { method: "post", id: format!("{}_with_form", self.id), ..self.clone() }.in_form(),
-            Variant::Preview => Self {
+            Variant::Preview(_) => Self {
                 path: self.path.replacen("/logmesh/v1", PREVIEW_PATH, 1),
                 id: format!("preview_{}", self.id),
                 summary: format!("Shows the effect of {}, and changes nothing.", self.id),
@@ -145,6 +183,20 @@ pub(super) fn json_lines<T: JsonSchema>() -> Content {
     Content { media_type: "application/x-ndjson", ..json::<T>() }
 }
 
+pub(super) const OPEN: Group = Group { rule: Rule::Open, is_unaudited: false, needs_member: false };
+pub(super) const FORWARDER: Group = Group { rule: Rule::Forwarder, ..OPEN };
+pub(super) const ANY_TOKEN: Group = Group { rule: Rule::AnyToken, ..OPEN };
+pub(super) const PUSH: Group = Group { rule: Rule::Needs(Right::Push), ..OPEN };
+pub(super) const READ: Group = Group { rule: Rule::Needs(Right::Read), ..OPEN };
+pub(super) const SAVE: Group = Group { rule: Rule::Needs(Right::Save), ..OPEN };
+pub(super) const ALERT: Group = Group { rule: Rule::Needs(Right::Alert), ..OPEN };
+pub(super) const DELETE: Group = Group { rule: Rule::Needs(Right::Delete), ..OPEN };
+pub(super) const METRICS: Group = Group { rule: Rule::Needs(Right::Metrics), ..OPEN };
+pub(super) const ADMIN: Group = Group { rule: Rule::Needs(Right::Admin), ..OPEN };
+/// The routes that describe the mesh and what people have saved, and return nothing from records.
+pub(super) const LIST: Group = Group { is_unaudited: true, ..READ };
+/// The routes that change who belongs to a mesh, or that restore the records of other hosts.
+pub(super) const ON_MEMBER: Group = Group { needs_member: true, ..ADMIN };
 /// A body of lines.
 pub(super) const TEXT: Content =
     Content { media_type: "text/plain", schema: Some(SchemaGenerator::subschema_for::<String>) };
