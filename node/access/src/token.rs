@@ -72,7 +72,7 @@ impl From<&str> for StoredToken {
 }
 
 /// The prefix of the keys of tokens among the policies. The id follows it.
-pub const TOKEN_ROWS: &str = "token/";
+pub const TOKEN_ROWS: &str = logmesh_runtime::policies::kinds::Kind::Token.prefix();
 /// Lets people and secret scanners recognise a token.
 const PREFIX: &str = "lm_";
 

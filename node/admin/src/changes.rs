@@ -17,7 +17,7 @@ use tokio::sync::MutexGuard;
 use tracing::{error, info};
 
 pub use self::change::{Change, ChangeError, class_status};
-pub use self::history::{Author, PREFIX as HISTORY_PREFIX};
+pub use self::history::Author;
 use self::history::{History, Record};
 pub use self::subject::{Subject, show_terms};
 pub use self::survey::Depth;

@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use logmesh_access::{Grant, Right};
 use logmesh_api::dashboards::{Dashboard, Save, Saved};
 use logmesh_protocol::policy::PolicyRow;
-use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::rfc3339;
-use logmesh_runtime::policies::slots::{Rank, id_of};
+use logmesh_runtime::policies::kinds::Kind;
+use logmesh_runtime::policies::slots::{Layout, Writer, id_of};
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
@@ -66,22 +66,15 @@ struct Version<'a> {
     content: Option<&'a RawValue>,
 }
 
-/// The node that writes a version, and its time.
-#[derive(Clone, Copy)]
-#[expect(missing_docs, reason = "the names explain themselves")]
-pub struct Writer {
-    pub rank: Rank,
-    pub now: Timestamp,
-}
-
 /// The present version after an edit, and the rows that make it so.
 type Outcome = Result<(Saved, Vec<PolicyRow>), DashboardError>;
 
 impl<'a> Dashboards<'a> {
     /// Reads the versions.
     pub fn of(table: &'a PolicyTable, client: &'a Client) -> Self {
-        let read = |(key, text): (&'a str, &'a str)| Some(Version { key, ..serde_json::from_str(text).ok()? });
-        let mut versions = Vec::from_iter(table.with_prefix(PREFIX).filter_map(read));
+        let slots =
+            LAYOUT.read(table, |text| serde_json::from_str(text).ok(), |version: &Version<'a>| &version.about.id);
+        let mut versions = Vec::from_iter(slots.rows.into_iter().map(|(key, version)| Version { key, ..version }));
         versions.sort_by_key(|version| Reverse((version.order, version.key)));
         Self { table, client, versions }
     }
@@ -169,17 +162,18 @@ impl<'a> Dashboards<'a> {
     }
 
     /// Writes a result of [`Version::after`], and forgets old versions.
-    fn add(&self, mut next: Version<'_>, Writer { rank, now }: Writer) -> Outcome {
+    fn add(&self, mut next: Version<'_>, writer @ Writer { position, now, .. }: Writer) -> Outcome {
         if !next.about.removed {
             self.admit(&next)?;
         }
         next.order = next.order.max(now.as_nanos());
         let number = next.about.version.split('-').next().and_then(|number| number.parse::<u64>().ok()).unwrap_or(0);
         // Two nodes can give the same number to different versions.
-        let mark = blake3::hash(format!("{} {}", next.order, rank.position).as_bytes()).to_hex();
+        let mark = blake3::hash(format!("{} {position}", next.order).as_bytes()).to_hex();
         next.about.version = format!("{}-{}", number.saturating_add(1), &mark[..MARK_DIGITS]);
         (next.about.author, next.about.saved) = (self.client.author.clone(), rfc3339(now));
-        let key = rank.free_key(self.table, PREFIX, SLOTS, &mark).ok_or(DashboardError::MeshFull)?;
+        let key =
+            LAYOUT.free_key(&mark, writer, |key| self.table.get(key).is_none()).ok_or(DashboardError::MeshFull)?;
         let text = serde_json::to_string(&next).expect("all maps have text as keys");
         let row = self.table.put(&key, text, None, now).map_err(PolicyError::from)?;
         let forgotten = self.surplus(&next).into_iter().filter_map(|key| self.table.remove(key));
@@ -356,8 +350,7 @@ pub enum DashboardError {
     Policy(#[from] PolicyError),
 }
 
-/// The beginning of the keys of versions.
-pub const PREFIX: &str = "dashboard/";
+const LAYOUT: Layout = Layout { kind: Kind::Dashboard, count: SLOTS, noun: "dashboards" };
 /// The number of keys: an eighth of the rows that the policies can have.
 const SLOTS: usize = 4096;
 /// Maximum versions of all dashboards. The other slots stay free, so that each node finds one of its own.
@@ -380,6 +373,7 @@ const MARK_DIGITS: usize = 4;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use logmesh_protocol::time::Timestamp;
 
     fn admin(tenant: &str) -> Client {
         Client { tenants: vec![tenant.to_owned()], grant: Grant::admin(""), author: None }
@@ -391,7 +385,7 @@ mod tests {
     }
 
     fn apply(table: &mut PolicyTable, edit: &Edit, position: usize, nanos: i64) -> Result<Saved, DashboardError> {
-        let writer = Writer { rank: Rank { position, members: 2 }, now: Timestamp::from_nanos(nanos) };
+        let writer = Writer { position, members: 2, now: Timestamp::from_nanos(nanos) };
         let (saved, rows) = Dashboards::of(table, &admin("t")).edit(edit, writer)?;
         table.merge(rows);
         Ok(saved)
@@ -427,6 +421,6 @@ mod tests {
         }
         let client = admin("t");
         assert_eq!([false, true].map(|removed| Dashboards::of(table, &client).list(removed).len()), [101, 0]);
-        assert!(table.with_prefix(PREFIX).map(|(_, text)| text.len()).sum::<usize>() <= BYTES_MAX);
+        assert!(table.with_prefix(Kind::Dashboard.prefix()).map(|(_, text)| text.len()).sum::<usize>() <= BYTES_MAX);
     }
 }

@@ -2,15 +2,10 @@
 
 use std::time::Duration;
 
-use logmesh_access::TOKEN_ROWS;
-use logmesh_alerts::{receivers, silences};
-use logmesh_intake::forwarders::key;
-use logmesh_intake::rules;
 use logmesh_protocol::policy::PolicyRow;
-use logmesh_query::{Masks, Texts, baselines, saved_fields};
+use logmesh_query::{Masks, Texts, baselines};
+use logmesh_runtime::policies::kinds::{Erasure, Kind, PARAMETERS};
 use serde_json::Value;
-
-use crate::{dashboards, views};
 
 /// How a quote is removed from a policy.
 pub enum Quote {
@@ -24,35 +19,27 @@ pub enum Quote {
 pub fn examine(masks: &Masks, row: &PolicyRow) -> Option<Quote> {
     let (texts, key, value) = (&masks.erased_texts, &row.key, row.value.as_deref().unwrap_or_default());
     let is_quoted = texts.are_in(key) || texts.are_in(value);
-    let replaced = match key {
-        _ if key.starts_with(baselines::PREFIX) => baselines::without_erased(masks, value).map(Some),
+    let replaced = match Kind::of(key).declared().erasure {
+        Erasure::Concealed => baselines::without_erased(masks, value).map(Some),
         _ if !is_quoted => None,
-        _ if key.starts_with(views::PREFIX) => blank(texts, value, ["name", "parameters"]).map(Some),
-        _ if key.starts_with(dashboards::PREFIX) => blank_dashboard(texts, value).map(Some),
-        _ if key.starts_with(silences::PREFIX) => blank(texts, value, ["matchers", "comment"]).map(Some),
-        // An undo must not restore a blanked value, so the whole change is forgotten.
-        _ if key.starts_with(HISTORY) => is_in_change(texts, value).then_some(None),
-        _ => None,
+        Erasure::Blanked(pointers) => blank(texts, value, pointers).map(Some),
+        Erasure::Forgotten => is_in_change(texts, value).then_some(None),
+        Erasure::Reported => None,
     };
     let version = row.version.saturating_add(Duration::from_nanos(1));
     let replaced = replaced.map(|value| Quote::Replaced(PolicyRow { value, version, ..row.clone() }));
     replaced.or(is_quoted.then_some(Quote::Stays))
 }
 
-/// Returns what the policy with this key is, such as `a view`.
-pub fn kind(key: &str) -> &'static str {
-    KINDS.iter().find(|(prefix, _)| key.starts_with(prefix)).map_or("a limit or another setting", |(_, kind)| *kind)
-}
-
 /// Returns JSON without the texts in these fields, or `None` if they have none.
-fn blank(texts: &Texts, json: &str, fields: [&str; 2]) -> Option<String> {
+fn blank(texts: &Texts, json: &str, pointers: &[&str]) -> Option<String> {
     let (mut json, mut has_changed) = (serde_json::from_str::<Value>(json).ok()?, false);
-    for field in fields {
-        let Some(Value::String(text)) = json.get_mut(field) else { continue };
-        if field == "parameters" {
+    for pointer in pointers {
+        let Some(value) = json.pointer_mut(pointer) else { continue };
+        if let (PARAMETERS, Value::String(text)) = (*pointer, &mut *value) {
             has_changed |= blank_parameters(texts, text);
         }
-        has_changed |= texts.blank(text);
+        has_changed |= blank_within(texts, value);
     }
     has_changed.then(|| json.to_string())
 }
@@ -64,14 +51,6 @@ fn blank_parameters(texts: &Texts, parameters: &mut String) -> bool {
     pairs.iter_mut().for_each(|(_, value)| has_changed |= texts.blank(value));
     *parameters = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
     has_changed
-}
-
-fn blank_dashboard(texts: &Texts, json: &str) -> Option<String> {
-    let (mut json, mut has_changed) = (serde_json::from_str::<Value>(json).ok()?, false);
-    for path in ["/about/name", "/about/author", "/about/change", "/content"] {
-        has_changed |= json.pointer_mut(path).is_some_and(|value| blank_within(texts, value));
-    }
-    has_changed.then(|| json.to_string())
 }
 
 /// Blanks all texts in a value, and returns whether it has changed.
@@ -89,19 +68,3 @@ fn is_in_change(texts: &Texts, json: &str) -> bool {
     let change = serde_json::from_str::<Value>(json).unwrap_or_default();
     ["subject", "before", "after"].iter().any(|field| texts.are_in(change[field].to_string()))
 }
-
-const HISTORY: &str = "history/";
-const KINDS: &[(&str, &str)] = &[
-    (baselines::PREFIX, "a baseline"),
-    (views::PREFIX, "a view"),
-    (dashboards::PREFIX, "a dashboard"),
-    (silences::PREFIX, "a silence"),
-    (saved_fields::PREFIX, "a saved field"),
-    (HISTORY, "an entry of `logmesh history`"),
-    (rules::PREFIX, "a rule of `logmesh rules`"),
-    (receivers::PREFIX, "a receiver"),
-    ("rule-group/", "a group of alerting rules"),
-    ("retention/", "a retention class or its assignment"),
-    (TOKEN_ROWS, "a token"),
-    (key::PREFIX, "an enrolment key"),
-];

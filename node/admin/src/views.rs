@@ -1,65 +1,41 @@
 //! Shared views, as rows of the policies. Releases without views pass these rows on unchanged.
 
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
-
 use logmesh_api::views::View;
 use logmesh_protocol::policy::PolicyRow;
-use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::policies::slots::Rank;
+use logmesh_runtime::policies::kinds::Kind;
+use logmesh_runtime::policies::slots::{Layout, Slots, Writer};
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
-use thiserror::Error;
 
 /// The views in a table of policies.
-pub struct Views<'a> {
-    table: &'a PolicyTable,
-    /// The keys and the views, the newest first. After a partition, several can have the same id.
-    rows: Vec<(&'a str, View)>,
-}
+pub struct Views<'a>(pub Slots<'a, View>);
 
 impl<'a> Views<'a> {
     /// Reads the views.
     pub fn of(table: &'a PolicyTable) -> Self {
-        let read = |(key, text): (&'a str, &str)| Some((key, serde_json::from_str::<View>(text).ok()?));
-        let mut rows: Vec<_> = table.with_prefix(PREFIX).filter_map(read).collect();
-        rows.sort_by_key(|(key, _)| Reverse(table.row(key).map(|row| row.version)));
-        Self { table, rows }
+        Self(LAYOUT.read(table, |text| serde_json::from_str(text).ok(), |view: &View| &view.id))
     }
 
     /// Returns the views of `tenants` that a token with `selector` may see, in the order of their names.
     pub fn visible(&self, tenants: &[String], selector: Option<&str>) -> Vec<View> {
-        let mut seen = BTreeSet::new();
-        let newest = self.rows.iter().map(|(_, view)| view).filter(|view| seen.insert(view.id.clone()));
         let is_allowed = |view: &&View| may_see(selector, view.selector.as_deref());
         let mut views: Vec<_> =
-            newest.filter(|view| tenants.contains(&view.tenant)).filter(is_allowed).cloned().collect();
+            self.0.newest().filter(|view| tenants.contains(&view.tenant)).filter(is_allowed).cloned().collect();
         views.sort_by_cached_key(|view| (view.name.to_lowercase(), view.id.clone()));
         views
     }
 
-    /// Returns the keys of the view with this id, the newest first.
-    pub fn keys_of(&self, id: &str) -> impl Iterator<Item = &'a str> {
-        self.rows.iter().filter(move |(_, view)| view.id == id).map(|(key, _)| *key)
-    }
-
     /// Returns the row that adds `view`, or that replaces the view with the same id.
-    pub fn put(&self, view: &View, rank: Rank, now: Timestamp) -> Result<PolicyRow, ViewError> {
+    pub fn put(&self, view: &View, writer: Writer) -> Result<PolicyRow, PolicyError> {
         let text = serde_json::to_string(view).expect("plain fields can be written as JSON");
         if text.len() > VIEW_BYTES_MAX {
-            return Err(ViewError::TooLarge(text.len()));
+            let why = format!("the view takes {} bytes, and can have at most {VIEW_BYTES_MAX}", text.len());
+            return Err(PolicyError::Refused(why + "; shorten its query"));
         }
-        let known = self.keys_of(&view.id).next().map(str::to_owned);
-        let key = known.map_or_else(|| self.free_key(view, rank), Ok)?;
-        Ok(self.table.put(&key, text, None, now).map_err(PolicyError::from)?)
-    }
-
-    fn free_key(&self, view: &View, rank: Rank) -> Result<String, ViewError> {
         let is_alike = |other: &&View| other.tenant == view.tenant && other.selector == view.selector;
-        let ids: BTreeSet<_> = self.rows.iter().map(|(_, view)| view).filter(is_alike).map(|view| &view.id).collect();
-        if ids.len() >= TENANT_VIEWS_MAX {
-            return Err(ViewError::TenantFull);
+        if self.0.find(&view.id).is_none() && self.0.newest().filter(is_alike).count() >= TENANT_VIEWS_MAX {
+            return Err(LAYOUT.full("this tenant", TENANT_VIEWS_MAX));
         }
-        rank.free_key(self.table, PREFIX, SLOTS, &view.id).ok_or(ViewError::MeshFull)
+        self.0.put(&view.id, text, writer, |_| false)
     }
 }
 
@@ -69,22 +45,7 @@ pub(crate) fn may_see(selector: Option<&str>, author: Option<&str>) -> bool {
     selector.is_none() || selector == author
 }
 
-/// Why a view is not saved.
-#[derive(Debug, PartialEq, Eq, Error)]
-#[expect(missing_docs, reason = "the messages explain the variants")]
-pub enum ViewError {
-    #[error("the view takes {0} bytes, and can have at most {VIEW_BYTES_MAX}; shorten its query")]
-    TooLarge(usize),
-    #[error("this tenant has its maximum of {TENANT_VIEWS_MAX} views; remove one")]
-    TenantFull,
-    #[error("the mesh has its maximum of {SLOTS} views; remove one")]
-    MeshFull,
-    #[error(transparent)]
-    Policy(#[from] PolicyError),
-}
-
-/// The beginning of the keys of views.
-pub const PREFIX: &str = "view/";
+const LAYOUT: Layout = Layout { kind: Kind::View, count: SLOTS, noun: "views" };
 /// Maximum views of all tenants, and the number of their keys: an eighth of the rows that the policies can have.
 const SLOTS: usize = if cfg!(test) { 12 } else { 4096 };
 /// Maximum views of a tenant, for each selector.
@@ -94,6 +55,7 @@ const VIEW_BYTES_MAX: usize = 4 << 10;
 
 #[cfg(test)]
 mod tests {
+    use logmesh_protocol::time::Timestamp;
     use logmesh_runtime::policies::slots::id_of;
 
     use super::*;
@@ -103,8 +65,8 @@ mod tests {
         View { id, tenant, name, parameters, ..View::default() }
     }
 
-    fn save(table: &mut PolicyTable, position: usize, view: &View, nanos: i64) -> Result<(), ViewError> {
-        let row = Views::of(table).put(view, Rank { position, members: 2 }, Timestamp::from_nanos(nanos))?;
+    fn save(table: &mut PolicyTable, position: usize, view: &View, nanos: i64) -> Result<(), PolicyError> {
+        let row = Views::of(table).put(view, Writer { position, members: 2, now: Timestamp::from_nanos(nanos) })?;
         table.merge([row]);
         Ok(())
     }
@@ -127,7 +89,7 @@ mod tests {
         assert_eq!(listed(&one, "t"), ["a1", "b1", "c1", "d1", "e2", "f2", "g2", "h2", "same2"]);
         save(&mut one, 0, &view("t", "same", "3"), 0).unwrap();
         assert_eq!(listed(&one, "t").last().unwrap(), "same3", "a wrong clock does not hide a change");
-        assert_eq!(Views::of(&one).keys_of(&id_of("t", None, "same")).count(), 2);
+        assert_eq!(Views::of(&one).0.removals(|id| id == id_of("t", None, "same")).len(), 2);
     }
 
     #[test]
@@ -138,7 +100,7 @@ mod tests {
             for at in 0..30 {
                 let view = view("t", &format!("{side} {at}"), "");
                 save(&mut table, side % 2, &view, 1).unwrap();
-                let removal = Views::of(&table).keys_of(&view.id).next().and_then(|key| table.remove(key));
+                let removal = Views::of(&table).0.removals(|id| id == view.id);
                 table.merge(removal);
             }
             all.merge(table.rows().cloned());
@@ -151,10 +113,18 @@ mod tests {
         let table = &mut PolicyTable::default();
         let mut fill = |tenant| (0..).find_map(|at| save(table, 0, &view(tenant, &at.to_string(), ""), 1).err());
         let refusals = ["a", "b", "c"].map(&mut fill);
-        assert_eq!(refusals, [ViewError::TenantFull, ViewError::TenantFull, ViewError::MeshFull].map(Some));
+        assert_eq!(
+            refusals,
+            [
+                LAYOUT.full("this tenant", TENANT_VIEWS_MAX),
+                LAYOUT.full("this tenant", TENANT_VIEWS_MAX),
+                LAYOUT.full("the mesh", SLOTS)
+            ]
+            .map(Some)
+        );
         assert_eq!(table.rows().count(), SLOTS);
         assert_eq!(save(table, 0, &view("a", "0", "changed"), 1), Ok(()));
         let large = view("a", "0", &"x".repeat(VIEW_BYTES_MAX));
-        assert!(matches!(save(table, 0, &large, 1), Err(ViewError::TooLarge(_))));
+        assert!(matches!(save(table, 0, &large, 1), Err(PolicyError::Refused(why)) if why.contains("shorten")));
     }
 }

@@ -3,17 +3,15 @@
 //! Like views, groups use a fixed set of keys, so that they cannot take the space of tokens. A row has the version `1`, the
 //! id of the group, the id of its owner and the group as JSON, separated by spaces. So a change parses no other group.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use logmesh_api::alerts::groups::GroupSpec;
 use logmesh_protocol::policy::PolicyRow;
-use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::policies::slots::{Rank, id_of};
+use logmesh_runtime::policies::kinds::Kind;
+use logmesh_runtime::policies::slots::{Layout, Slots, Writer, id_of};
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use thiserror::Error;
 
 use super::alert::GroupKey;
 
@@ -35,8 +33,8 @@ pub struct StoredGroup {
 }
 
 /// The row of a group.
+#[derive(Clone, Copy)]
 pub(super) struct Row<'a> {
-    key: &'a str,
     pub(super) id: &'a str,
     /// Identifies the tenant and the selector.
     owner: &'a str,
@@ -77,64 +75,51 @@ impl StoredGroup {
     }
 
     /// Returns the row that adds the group, or that replaces the one with the same id.
-    pub fn put(&self, table: &PolicyTable, rank: Rank, now: Timestamp) -> Result<PolicyRow, GroupError> {
+    pub fn put(&self, table: &PolicyTable, writer: Writer) -> Result<PolicyRow, PolicyError> {
         let (id, owner) = (self.id(), id_of(&self.tenant, self.selector.as_deref(), ""));
         let json = serde_json::to_string(self).expect("plain fields can be written as JSON");
-        let (known, others): (Vec<_>, Vec<_>) = all_rows(table).partition(|row| row.id == id);
+        let slots = slots(table);
+        let others = Vec::from_iter(slots.rows.iter().map(|(_, row)| *row).filter(|row| row.id != id));
         let bytes =
             |rows: &mut dyn Iterator<Item = &Row<'_>>| json.len() + rows.map(|row| row.json.len()).sum::<usize>();
         let own = || others.iter().filter(|row| row.owner == owner);
-        let replaced = known.iter().max_by_key(|row| table.row(row.key).map(|row| row.version));
+        let replaced = slots.find(&id).map(|(_, row)| row);
         // After a partition, a limit can be exceeded. A group can then still be made smaller.
         if replaced.is_none_or(|row| row.json.len() < json.len()) {
             if (replaced.is_none() && own().count() >= TENANT_GROUPS_MAX) || bytes(&mut own()) > TENANT_BYTES_MAX {
-                return Err(GroupError::TenantFull);
+                return Err(full("a tenant", TENANT_GROUPS_MAX, TENANT_BYTES_MAX));
             }
-            if bytes(&mut others.iter()) > MESH_BYTES_MAX {
-                return Err(GroupError::MeshFull);
+            if (replaced.is_none() && others.len() >= SLOTS) || bytes(&mut others.iter()) > MESH_BYTES_MAX {
+                return Err(full("the mesh", SLOTS, MESH_BYTES_MAX));
             }
         }
-        let key = replaced.map(|row| row.key.to_owned()).or_else(|| rank.free_key(table, PREFIX, SLOTS, &id));
-        let row = table.put(&key.ok_or(GroupError::MeshFull)?, format!("1 {id} {owner} {json}"), None, now);
-        Ok(row.map_err(PolicyError::from)?)
+        slots.put(&id, format!("1 {id} {owner} {json}"), writer, |_| false)
     }
 }
 
 /// Returns the tombstones that remove the groups with these ids. After a partition, a group can have several rows.
 pub fn removals(table: &PolicyTable, ids: &BTreeSet<String>) -> Vec<PolicyRow> {
-    all_rows(table).filter(|row| ids.contains(row.id)).filter_map(|row| table.remove(row.key)).collect()
+    slots(table).removals(|id| ids.contains(id))
 }
 
 /// Returns the newest row of each group.
 pub(super) fn rows(table: &PolicyTable) -> Vec<Row<'_>> {
-    let (mut rows, mut seen): (Vec<_>, _) = (all_rows(table).collect(), BTreeSet::new());
-    rows.sort_by_cached_key(|row| Reverse((table.row(row.key).map(|row| row.version), row.key)));
-    rows.retain(|row| seen.insert(row.id));
-    rows
+    slots(table).newest().copied().collect()
 }
 
-fn all_rows(table: &PolicyTable) -> impl Iterator<Item = Row<'_>> {
-    table.with_prefix(PREFIX).filter_map(|(key, text)| {
+fn slots<'a>(table: &'a PolicyTable) -> Slots<'a, Row<'a>> {
+    let parse = |text: &'a str| {
         let mut fields = text.strip_prefix("1 ")?.splitn(3, ' ');
-        Some(Row { key, id: fields.next()?, owner: fields.next()?, json: fields.next()? })
-    })
+        Some(Row { id: fields.next()?, owner: fields.next()?, json: fields.next()? })
+    };
+    LAYOUT.read(table, parse, |row| row.id)
 }
 
-/// Why a group is not saved.
-#[derive(Debug, PartialEq, Eq, Error)]
-pub enum GroupError {
-    /// The tenant has its maximum of groups or bytes.
-    #[error("a tenant can have at most {TENANT_GROUPS_MAX} groups of rules with {TENANT_BYTES_MAX} bytes; remove some")]
-    TenantFull,
-    /// The mesh has its maximum of groups or bytes.
-    #[error("the mesh can have at most {SLOTS} groups of rules with {MESH_BYTES_MAX} bytes; remove some")]
-    MeshFull,
-    /// The row was not written.
-    #[error(transparent)]
-    Policy(#[from] PolicyError),
+fn full(owner: &str, groups: usize, bytes: usize) -> PolicyError {
+    PolicyError::Refused(format!("{owner} can have at most {groups} groups of rules with {bytes} bytes; remove some"))
 }
 
-const PREFIX: &str = "rule-group/";
+const LAYOUT: Layout = Layout { kind: Kind::RuleGroup, count: SLOTS, noun: "groups of rules" };
 /// Maximum groups of all tenants, and the number of their keys: an eighth of the rows that the policies can have.
 const SLOTS: usize = if cfg!(test) { 12 } else { 4096 };
 /// Maximum size of all groups as JSON: a quarter of the bytes that the policies can have.
@@ -147,6 +132,8 @@ const ID_DIGITS: usize = 32;
 
 #[cfg(test)]
 mod tests {
+    use logmesh_protocol::time::Timestamp;
+
     use super::*;
 
     fn save(
@@ -154,10 +141,10 @@ mod tests {
         position: usize,
         (tenant, name): (&str, usize),
         bytes: usize,
-    ) -> Result<(), GroupError> {
+    ) -> Result<(), PolicyError> {
         let spec = GroupSpec { name: name.to_string(), interval: Some("x".repeat(bytes)), ..GroupSpec::default() };
         let group = StoredGroup { tenant: tenant.to_owned(), spec, ..StoredGroup::default() };
-        let row = group.put(table, Rank { position, members: 2 }, Timestamp::from_nanos(position as i64))?;
+        let row = group.put(table, Writer { position, members: 2, now: Timestamp::from_nanos(position as i64) })?;
         table.merge([row]);
         Ok(())
     }
@@ -181,7 +168,15 @@ mod tests {
             let table = &mut PolicyTable::default();
             let fill = |tenant| (0..).find_map(|name| save(table, 0, (tenant, name), bytes).err());
             let refusals = ["a", "b", "c"].map(fill);
-            assert_eq!(refusals, [GroupError::TenantFull, GroupError::TenantFull, GroupError::MeshFull].map(Some));
+            assert_eq!(
+                refusals,
+                [
+                    full("a tenant", TENANT_GROUPS_MAX, TENANT_BYTES_MAX),
+                    full("a tenant", TENANT_GROUPS_MAX, TENANT_BYTES_MAX),
+                    full("the mesh", SLOTS, MESH_BYTES_MAX)
+                ]
+                .map(Some)
+            );
             assert_eq!((table.rows().count(), save(table, 0, ("a", 0), bytes)), (fitting, Ok(())));
         }
     }

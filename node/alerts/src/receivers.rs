@@ -297,7 +297,7 @@ pub enum ReceiverError {
 }
 
 /// The beginning of the keys of receivers.
-pub const PREFIX: &str = "receiver/";
+pub const PREFIX: &str = logmesh_runtime::policies::kinds::Kind::Receiver.prefix();
 /// The time after which Prometheus sends an alert to Alertmanager again.
 pub(crate) const RESEND_PAUSE: Duration = Duration::from_secs(60);
 /// Maximum receivers of a mesh. Each can have a few threads while it hangs.

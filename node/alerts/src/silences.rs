@@ -1,7 +1,6 @@
 //! Silences, as rows of the policies. Like views, they use a fixed set of keys, so they cannot take the space of tokens.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,9 +10,9 @@ use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::rfc3339;
 use logmesh_runtime::config::{parse_duration, show_duration};
-use logmesh_runtime::policies::slots::{Rank, id_of};
+use logmesh_runtime::policies::kinds::Kind;
+use logmesh_runtime::policies::slots::{Layout, Slots, Writer, id_of};
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
-use thiserror::Error;
 
 use super::alert::{Notice, Pairs};
 use super::matchers::Matchers;
@@ -55,8 +54,8 @@ impl Silences {
 }
 
 /// Returns the silence that `new` asks for. `owner` has the fields that depend on the client.
-pub fn define(new: &NewSilence, owner: Silence, now: Timestamp) -> Result<Silence, SilenceError> {
-    let invalid = |field: &str, why: String| SilenceError::Invalid(format!("{field}: {why}"));
+pub fn define(new: &NewSilence, owner: Silence, now: Timestamp) -> Result<Silence, PolicyError> {
+    let invalid = |field: &str, why: String| PolicyError::Refused(format!("{field}: {why}"));
     let matchers = Matchers::parse_new(&new.matchers).map_err(|why| invalid("matchers", why))?.to_string();
     let duration = new.duration.as_deref().map_or(Ok(DURATION_DEFAULT), parse_duration);
     let duration = duration.map_err(|why| invalid("duration", why))?;
@@ -72,73 +71,34 @@ pub fn define(new: &NewSilence, owner: Silence, now: Timestamp) -> Result<Silenc
 
 /// Returns the silences that have not ended, the newest first.
 pub fn in_force(table: &PolicyTable, now: Timestamp) -> Vec<Silence> {
-    let mut seen = BTreeSet::new();
-    let newest = rows(table).into_iter().map(|(_, silence)| silence).filter(|silence| seen.insert(silence.id.clone()));
-    newest.filter(|silence| now < end_of(silence)).collect()
+    slots(table).newest().filter(|silence| now < end_of(silence)).cloned().collect()
 }
 
-/// Returns the keys of the silence with this id, the newest first. After a partition, there can be several.
-pub fn keys_of<'a>(table: &'a PolicyTable, id: &str) -> Vec<&'a str> {
-    rows(table).into_iter().filter(|(_, silence)| silence.id == id).map(|(key, _)| key).collect()
+/// Returns all silences, including those that have ended.
+pub fn slots(table: &PolicyTable) -> Slots<'_, Silence> {
+    LAYOUT.read(table, |text| serde_json::from_str(text).ok(), |silence: &Silence| &silence.id)
 }
 
 /// Returns the row that adds `silence`, or that replaces the silence with the same id.
-pub fn put(table: &PolicyTable, silence: &Silence, rank: Rank, now: Timestamp) -> Result<PolicyRow, SilenceError> {
+pub fn put(table: &PolicyTable, silence: &Silence, writer: Writer) -> Result<PolicyRow, PolicyError> {
     let text = serde_json::to_string(silence).expect("plain fields can be written as JSON");
     if text.len() > SILENCE_BYTES_MAX {
-        return Err(SilenceError::TooLarge(text.len()));
+        let why = format!("the silence takes {} bytes, and can have at most {SILENCE_BYTES_MAX}", text.len());
+        return Err(PolicyError::Refused(why + "; shorten its matchers or comment"));
     }
     let is_alike = |other: &&Silence| other.tenant == silence.tenant && other.selector == silence.selector;
-    if in_force(table, now).iter().filter(is_alike).filter(|other| other.id != silence.id).count() >= TENANT_MAX {
-        return Err(SilenceError::TenantFull);
+    if in_force(table, writer.now).iter().filter(is_alike).filter(|other| other.id != silence.id).count() >= TENANT_MAX
+    {
+        return Err(LAYOUT.full("this tenant", TENANT_MAX));
     }
-    let known = keys_of(table, &silence.id).first().map(|&key| key.to_owned());
-    let key = known.or_else(|| free_key(table, &silence.id, rank, now)).ok_or(SilenceError::MeshFull)?;
-    Ok(table.put(&key, text, None, now).map_err(PolicyError::from)?)
-}
-
-/// Returns a key whose silence has ended or was removed. Each member prefers keys of its own.
-fn free_key(table: &PolicyTable, id: &str, Rank { position, members }: Rank, now: Timestamp) -> Option<String> {
-    let used: BTreeSet<_> = rows(table).into_iter().filter(|(_, row)| now < end_of(row)).map(|(key, _)| key).collect();
-    let [low, high, ..] = *blake3::hash(id.as_bytes()).as_bytes();
-    let slots = || (0..SLOTS).map(move |at| (usize::from(u16::from_le_bytes([low, high])) + at) % SLOTS);
-    let own = slots().filter(|slot| slot % members.max(1) == position);
-    own.chain(slots()).map(|slot| format!("{PREFIX}{slot}")).find(|key| !used.contains(key.as_str()))
-}
-
-fn rows(table: &PolicyTable) -> Vec<(&str, Silence)> {
-    let mut rows: Vec<_> =
-        table.with_prefix(PREFIX).filter_map(|(key, text)| Some((key, serde_json::from_str(text).ok()?))).collect();
-    rows.sort_by_key(|(key, _)| Reverse(table.row(key).map(|row| row.version)));
-    rows
+    slots(table).put(&silence.id, text, writer, |other| end_of(other) <= writer.now)
 }
 
 fn end_of(silence: &Silence) -> Timestamp {
     parse_timestamp(&silence.until).unwrap_or_default()
 }
 
-/// Why a silence is not added.
-#[derive(Debug, PartialEq, Eq, Error)]
-pub enum SilenceError {
-    /// The request is wrong, for this reason.
-    #[error("{0}")]
-    Invalid(String),
-    /// The silence has this many bytes.
-    #[error("the silence takes {0} bytes, and can have at most {SILENCE_BYTES_MAX}; shorten its matchers or comment")]
-    TooLarge(usize),
-    /// The tenant has its maximum of silences.
-    #[error("this tenant has its maximum of {TENANT_MAX} silences; remove one")]
-    TenantFull,
-    /// The mesh has its maximum of silences.
-    #[error("the mesh has its maximum of {SLOTS} silences; remove one")]
-    MeshFull,
-    /// The row was not written.
-    #[error(transparent)]
-    Policy(#[from] PolicyError),
-}
-
-/// The beginning of the keys of silences.
-pub const PREFIX: &str = "silence/";
+const LAYOUT: Layout = Layout { kind: Kind::Silence, count: SLOTS, noun: "silences" };
 /// Maximum silences of all tenants, and the number of their keys.
 const SLOTS: usize = if cfg!(test) { 5 } else { 1024 };
 /// Maximum silences of a tenant, for each selector.
@@ -153,11 +113,11 @@ const ID_DIGITS: usize = 16;
 mod tests {
     use super::*;
 
-    fn add(table: &mut PolicyTable, tenant: &str, rule: &str, hour: i64) -> Result<(), SilenceError> {
+    fn add(table: &mut PolicyTable, tenant: &str, rule: &str, hour: i64) -> Result<(), PolicyError> {
         let now = Timestamp::from_nanos(hour * 3_600_000_000_000);
         let new = NewSilence { matchers: rule.to_owned(), ..NewSilence::default() };
         let silence = define(&new, Silence { tenant: tenant.to_owned(), ..Silence::default() }, now)?;
-        let row = put(table, &silence, Rank { position: 0, members: 2 }, now)?;
+        let row = put(table, &silence, Writer { position: 0, members: 2, now })?;
         table.merge([row]);
         Ok(())
     }
@@ -167,10 +127,20 @@ mod tests {
         let table = &mut PolicyTable::default();
         let mut fill = |tenant, hour| (0..).find_map(|at| add(table, tenant, &format!("Rule{at}"), hour).err());
         let refusals = [fill("a", 0), fill("b", 0), fill("c", 2)];
-        assert_eq!(refusals, [SilenceError::TenantFull, SilenceError::MeshFull, SilenceError::TenantFull].map(Some));
+        assert_eq!(
+            refusals,
+            [
+                LAYOUT.full("this tenant", TENANT_MAX),
+                LAYOUT.full("the mesh", SLOTS),
+                LAYOUT.full("this tenant", TENANT_MAX)
+            ]
+            .map(Some)
+        );
         assert_eq!(add(table, "c", "Rule0", 3), Ok(()), "a silence can be extended");
         assert_eq!(in_force(table, Timestamp::from_nanos(4 * 3_600_000_000_000)).len(), 1);
         assert_eq!(table.rows().count(), SLOTS);
-        assert!(matches!(add(table, "d", &"x".repeat(SILENCE_BYTES_MAX), 9), Err(SilenceError::TooLarge(_))));
+        assert!(
+            matches!(add(table, "d", &"x".repeat(SILENCE_BYTES_MAX), 9), Err(PolicyError::Refused(why)) if why.contains("shorten"))
+        );
     }
 }

@@ -39,7 +39,7 @@ pub struct Status {
     pub balance: Balance,
     /// Number of delete requests in force.
     pub deletion_count: usize,
-    /// Number of tokens, limits, rules, receivers and retention classes.
+    /// Number of tokens, rules and other shared objects that keep this node from joining another mesh.
     pub policy_count: usize,
     /// The names of the rules that drop records of the client's tenants.
     pub drop_rules: Vec<String>,

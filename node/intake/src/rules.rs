@@ -417,7 +417,7 @@ impl<'a> Filter<'a> {
 }
 
 /// The beginning of the keys of policies that contain rules. The name of the rule follows.
-pub const PREFIX: &str = "rule/";
+pub const PREFIX: &str = logmesh_runtime::policies::kinds::Kind::Rule.prefix();
 /// Default replacement.
 const REPLACEMENT: &str = "[redacted]";
 /// Maximum bytes of a name or a replacement.

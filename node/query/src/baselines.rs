@@ -4,18 +4,18 @@
 //! profile as JSON, compressed with zstd and in Base64. A version that is replaced or removed stays for a while as *retired*,
 //! because the history of changes has no space for it.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use data_encoding::BASE64;
 use logmesh_analysis::compare::Profile;
 use logmesh_api::baselines::Baseline;
+use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::Now;
-use logmesh_runtime::policies::slots::Rank;
+use logmesh_runtime::policies::kinds::Kind;
+use logmesh_runtime::policies::slots::{Layout, Writer};
 use logmesh_runtime::policies::{Policies, PolicyError, PolicyTable};
 use serde::{Deserialize, Serialize};
-use thiserror::Error;
 
 use crate::mask::{Masks, Texts};
 
@@ -47,10 +47,8 @@ pub struct Baselines<'a>(pub Vec<(&'a str, Header)>);
 impl<'a> Baselines<'a> {
     /// Reads the headers of all versions.
     pub fn of(table: &'a PolicyTable) -> Self {
-        let read = |(key, text): (&'a str, &str)| Some((key, serde_json::from_str(text.split_once('\n')?.0).ok()?));
-        let mut rows: Vec<_> = table.with_prefix(PREFIX).filter_map(read).collect();
-        rows.sort_by_key(|(key, _)| Reverse(table.row(key).map(|row| row.version)));
-        Self(rows)
+        let parse = |text: &str| serde_json::from_str(text.split_once('\n')?.0).ok();
+        Self(LAYOUT.read(table, parse, |header: &Header| &header.about.id).rows)
     }
 
     /// Returns the present version of each baseline. After a partition, the one that was written last wins.
@@ -72,13 +70,13 @@ impl<'a> Baselines<'a> {
     }
 
     /// Returns the keys of the retired versions that must go before `about` is added.
-    fn make_room(&self, about: &Baseline) -> Result<Vec<&'a str>, BaselineError> {
+    fn make_room(&self, about: &Baseline) -> Result<Vec<&'a str>, PolicyError> {
         if self.find(&about.tenant, &about.name).is_none() {
             if self.present().filter(|(_, other)| other.tenant == about.tenant).count() >= TENANT_BASELINES_MAX {
-                return Err(BaselineError::TenantFull);
+                return Err(LAYOUT.full("this tenant", TENANT_BASELINES_MAX));
             }
             if self.present().count() >= BASELINES_MAX {
-                return Err(BaselineError::MeshFull);
+                return Err(LAYOUT.full("the mesh", BASELINES_MAX));
             }
         }
         let retired = self.0.iter().filter(|(_, header)| header.is_retired);
@@ -150,25 +148,23 @@ pub fn without_erased(masks: &Masks, value: &str) -> Option<String> {
 }
 
 /// Stores a retired version on all nodes. [`choose`] then makes it the present one.
-pub async fn add(
-    policies: &Policies,
-    version: Version,
-    rank: impl FnOnce(&Replica) -> Rank + Send + 'static,
-) -> Result<(), BaselineError> {
+pub async fn add(policies: &Policies, version: Version, node: NodeId) -> Result<(), PolicyError> {
     let (text, table) = (version.text(), policies.table());
     if text.len() > BASELINE_BYTES_MAX || version.profile().is_none() {
-        return Err(BaselineError::TooLarge(text.len()));
+        return Err(PolicyError::Refused(format!(
+            "the baseline takes {} bytes, and can have at most {BASELINE_BYTES_MAX}; choose fewer fields (--fields, --ignore) or \
+             groups (--each), or divide the fields among several baselines",
+            text.len()
+        )));
     }
     for key in Baselines::of(&table).make_room(&version.header.about)? {
         policies.remove(key).await?;
     }
-    let row = move |replica: &Replica, now| {
-        let table = replica.policies();
-        let key =
-            rank(replica).free_key(table, PREFIX, SLOTS, &version.header.about.id).ok_or(BaselineError::MeshFull)?;
-        Ok(Some(table.put(&key, text, None, replica.clock_status(now).certain).map_err(PolicyError::from)?))
+    let row = move |table: &PolicyTable, writer: Writer| {
+        let key = LAYOUT.free_key(&version.header.about.id, writer, |key| table.get(key).is_none());
+        Ok(table.put(&key.ok_or_else(|| LAYOUT.full("the mesh", BASELINES_MAX))?, text, None, writer.now)?)
     };
-    policies.change(row).await
+    policies.save(node, row).await
 }
 
 /// Makes the version with this [`label`] the present one, and retires all others of the name.
@@ -213,28 +209,7 @@ pub fn is_visible(about: &Baseline, selector: Option<&str>) -> bool {
     selector.is_none() || about.selector.as_deref() == selector
 }
 
-/// Why a baseline is not saved.
-#[derive(Debug, PartialEq, Eq, Error)]
-pub enum BaselineError {
-    /// The baseline has this many bytes.
-    #[error(
-        "the baseline takes {0} bytes, and can have at most {BASELINE_BYTES_MAX}; choose fewer fields (--fields, --ignore) or \
-         groups (--each), or divide the fields among several baselines"
-    )]
-    TooLarge(usize),
-    /// The tenant has its maximum of baselines.
-    #[error("this tenant has its maximum of {TENANT_BASELINES_MAX} baselines; remove one")]
-    TenantFull,
-    /// The mesh has its maximum of baselines.
-    #[error("the mesh has its maximum of {BASELINES_MAX} baselines; remove one")]
-    MeshFull,
-    /// The row was not written.
-    #[error(transparent)]
-    Policy(#[from] PolicyError),
-}
-
-/// The beginning of the keys of baselines.
-pub const PREFIX: &str = "baseline/";
+const LAYOUT: Layout = Layout { kind: Kind::Baseline, count: SLOTS, noun: "baselines" };
 /// The number of keys. Together, their rows take at most a quarter of the bytes that the policies can have.
 const SLOTS: usize = 256;
 /// Maximum baselines of all tenants. The other keys are for retired versions.
@@ -266,8 +241,8 @@ mod tests {
             |rows: &Baselines<'_>, tenant, name| rows.make_room(&header(tenant, name, false).about).map(|it| it.len());
         let mut rows =
             Baselines((0..BASELINES_MAX).map(|at| ("", header(at / TENANT_BASELINES_MAX, at, false))).collect());
-        assert_eq!(room(&rows, 0, 999), Err(BaselineError::TenantFull));
-        assert_eq!(room(&rows, 9, 0), Err(BaselineError::MeshFull));
+        assert_eq!(room(&rows, 0, 999), Err(LAYOUT.full("this tenant", TENANT_BASELINES_MAX)));
+        assert_eq!(room(&rows, 9, 0), Err(LAYOUT.full("the mesh", BASELINES_MAX)));
         assert_eq!(room(&rows, 0, 0), Ok(0));
         rows.0.extend((0..TENANT_RETIRED_MAX).map(|_| ("", header(0, 0, true))));
         assert_eq!([room(&rows, 0, 0), room(&rows, 1, TENANT_BASELINES_MAX)], [Ok(1), Ok(0)]);

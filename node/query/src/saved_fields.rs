@@ -1,56 +1,26 @@
 //! Saved fields, as rows of the policies. Releases without them pass these rows on unchanged.
 
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
-
 use logmesh_analysis::capture::Capture;
 use logmesh_api::fields::SavedField;
 use logmesh_logql::parse_stored_selector;
 use logmesh_protocol::policy::PolicyRow;
-use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::policies::slots::Rank;
+use logmesh_runtime::policies::kinds::Kind;
+use logmesh_runtime::policies::slots::{Layout, Slots, Writer};
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
-use thiserror::Error;
 
 /// The saved fields in a table of policies.
-pub struct SavedFields<'a> {
-    table: &'a PolicyTable,
-    /// The keys and the fields, the newest first. After a partition, several can have the same id.
-    rows: Vec<(&'a str, SavedField)>,
-}
-
-/// Why a field is not saved.
-#[derive(Debug, PartialEq, Eq, Error)]
-pub enum FieldError {
-    /// The tenant has too many.
-    #[error("this tenant has its maximum of {TENANT_FIELDS_MAX} saved fields; remove one")]
-    TenantFull,
-    /// Too many selectors have a field with this name.
-    #[error("a name can be saved for at most {NAMESAKES_MAX} selectors; remove one, or save it for a wider selector")]
-    NameFull,
-    /// All tenants together have too many.
-    #[error("the mesh has its maximum of {SLOTS} saved fields; remove one")]
-    MeshFull,
-    /// The policies refuse the row.
-    #[error(transparent)]
-    Policy(#[from] PolicyError),
-}
+pub struct SavedFields<'a>(pub Slots<'a, SavedField>);
 
 impl<'a> SavedFields<'a> {
     /// Reads the fields.
     pub fn of(table: &'a PolicyTable) -> Self {
-        let read = |(key, text): (&'a str, &str)| Some((key, serde_json::from_str(text).ok()?));
-        let mut rows: Vec<_> = table.with_prefix(PREFIX).filter_map(read).collect();
-        rows.sort_by_key(|(key, _)| Reverse(table.row(key).map(|row| row.version)));
-        Self { table, rows }
+        Self(LAYOUT.read(table, |text| serde_json::from_str(text).ok(), |field: &SavedField| &field.id))
     }
 
     /// Returns the fields of `tenants` in the order of their names. An expression quotes the lines of its streams, so a
     /// token with a `selector` sees only the fields whose selector has all its matchers.
     pub fn visible(&self, tenants: &[String], selector: Option<&str>) -> Vec<(SavedField, Capture)> {
-        let mut seen = BTreeSet::new();
-        let own = self.rows.iter().map(|(_, field)| field).filter(|field| tenants.contains(&field.tenant));
-        let mut newest = Vec::from_iter(own.filter(|field| seen.insert(&field.id)));
+        let mut newest = Vec::from_iter(self.0.newest().filter(|field| tenants.contains(&field.tenant)));
         newest.sort_by_key(|field| (&field.name, &field.selector));
         let matchers = |text: &str| parse_stored_selector(text).ok();
         let granted = newest.first().and_then(|_| matchers(selector.unwrap_or("{}")));
@@ -64,32 +34,22 @@ impl<'a> SavedFields<'a> {
     }
 
     /// Returns the row that adds `field`, or that replaces the field with the same id.
-    pub fn put(&self, field: &SavedField, rank: Rank, now: Timestamp) -> Result<PolicyRow, FieldError> {
+    pub fn put(&self, field: &SavedField, writer: Writer) -> Result<PolicyRow, PolicyError> {
         let text = serde_json::to_string(field).expect("plain fields can be written as JSON");
-        let known = self.rows.iter().find(|(_, known)| known.id == field.id).map(|(key, _)| (*key).to_owned());
-        let key = known.map_or_else(|| self.free_key(field, rank), Ok)?;
-        Ok(self.table.put(&key, text, None, now).map_err(PolicyError::from)?)
-    }
-
-    /// Returns the rows that remove the field with this id.
-    pub fn removals(&self, id: &str) -> Vec<PolicyRow> {
-        self.rows.iter().filter(|(_, field)| field.id == id).filter_map(|(key, _)| self.table.remove(key)).collect()
-    }
-
-    fn free_key(&self, field: &SavedField, rank: Rank) -> Result<String, FieldError> {
-        let others = Vec::from_iter(self.rows.iter().map(|(_, other)| other).filter(|it| it.tenant == field.tenant));
-        if others.len() >= TENANT_FIELDS_MAX {
-            return Err(FieldError::TenantFull);
+        let is_new = self.0.find(&field.id).is_none();
+        let others = || self.0.newest().filter(|other| other.tenant == field.tenant);
+        if is_new && others().count() >= TENANT_FIELDS_MAX {
+            return Err(LAYOUT.full("this tenant", TENANT_FIELDS_MAX));
         }
-        if others.iter().filter(|other| other.name == field.name).count() >= NAMESAKES_MAX {
-            return Err(FieldError::NameFull);
+        if is_new && others().filter(|other| other.name == field.name).count() >= NAMESAKES_MAX {
+            let why = format!("a name can be saved for at most {NAMESAKES_MAX} selectors");
+            return Err(PolicyError::Refused(why + "; remove one, or save it for a wider selector"));
         }
-        rank.free_key(self.table, PREFIX, SLOTS, &field.id).ok_or(FieldError::MeshFull)
+        self.0.put(&field.id, text, writer, |_| false)
     }
 }
 
-/// The beginning of the keys of saved fields.
-pub const PREFIX: &str = "field/";
+const LAYOUT: Layout = Layout { kind: Kind::Field, count: SLOTS, noun: "saved fields" };
 /// Maximum fields of all tenants, and the number of their keys.
 const SLOTS: usize = 1024;
 /// Maximum fields of a tenant.

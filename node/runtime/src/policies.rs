@@ -1,11 +1,13 @@
 //! The handle to the policies: rows of text that all nodes share, such as tokens, limits and rules.
 
+pub mod kinds;
 pub mod retention;
 pub mod slots;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_protocol::id::NodeId;
 pub use logmesh_protocol::policy::PolicyTable;
 use logmesh_protocol::policy::{PolicyLimit, PolicyRow};
 use logmesh_protocol::replica::{Durability, Input, Replica};
@@ -14,7 +16,9 @@ use thiserror::Error;
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep};
 
+use self::kinds::Kind;
 use self::retention::Retention;
+use self::slots::Writer;
 use crate::mesh::Mesh;
 
 /// Reads and changes the policies. Cheap to clone.
@@ -66,12 +70,23 @@ impl Policies {
         let turn = self.turn.lock().await;
         let make = move |replica: &Replica, now| make(replica, now).map(Vec::from_iter);
         let rows = self.mesh.ask(make).await.ok_or(PolicyError::Stopping)??;
+        let is_declared = |row: &PolicyRow| Kind::of(&row.key) != Kind::Unknown;
+        assert!(rows.iter().all(is_declared), "declare each kind of policy in policies/kinds.rs");
         if rows.is_empty() {
             return Ok(());
         }
         self.mesh.tell(Input::Policies(rows.clone())).await;
         drop(turn);
         Ok(self.wait_durable(rows.into()).await?)
+    }
+
+    /// Like [`Policies::change`], for one row that `node` writes into a slot.
+    pub async fn save(
+        &self,
+        node: NodeId,
+        make: impl FnOnce(&PolicyTable, Writer) -> Result<PolicyRow, PolicyError> + Send + 'static,
+    ) -> Result<(), PolicyError> {
+        self.change(move |replica, now| make(replica.policies(), Writer::of(replica, node, now)).map(Some)).await
     }
 
     /// Waits until no other operator makes a change on this node, and keeps the next one waiting.
@@ -143,6 +158,9 @@ pub enum PolicyError {
     /// The row or the table is too large.
     #[error(transparent)]
     Limit(#[from] PolicyLimit),
+    /// The row breaks a rule or a limit of its kind.
+    #[error("{0}")]
+    Refused(String),
     /// The change applies, but is not durable on this node.
     #[error(
         "the change applies and was sent to the other nodes, but this node cannot save it yet; check its disk, and \

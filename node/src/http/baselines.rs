@@ -9,10 +9,9 @@ use logmesh_analysis::compare::{Choice, LineSet, Outline, Profile, field_name};
 use logmesh_api::baselines::{Baseline, FILE_BYTES_MAX, Saved};
 use logmesh_logql::{self as logql, Expr, label_of};
 use logmesh_protocol::time::Timestamp;
-use logmesh_query::baselines::{self, BaselineError, Baselines, Header, Version, is_visible, label};
+use logmesh_query::baselines::{self, Baselines, Header, Version, is_visible, label};
 use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::limits::Limit;
-use logmesh_runtime::policies::slots::Rank;
 
 use super::body;
 use super::caller::Caller;
@@ -68,7 +67,7 @@ pub(super) async fn save(
     uncancelled(async move {
         let (turn, about, node) = (Turn::take(&app, author).await, version.header.about.clone(), app.node);
         check_name(&app, &about, replaces)?;
-        baselines::add(&app.policies, version, move |replica| Rank::of(replica, node)).await?;
+        baselines::add(&app.policies, version, node).await?;
         let subject = Subject::Baseline { tenant: about.tenant.clone(), name: about.name.clone() };
         turn.apply(&Change { subject, value: Some(label(&about)) }).await?;
         Ok(SortedJson(Saved { about, outlines, repetition }))
@@ -181,17 +180,6 @@ fn read_name(params: &Params) -> Result<String, Refused> {
         return Err(Refused::bad_request(sentence));
     }
     Ok(name.to_owned())
-}
-
-impl From<BaselineError> for Refused {
-    fn from(error: BaselineError) -> Self {
-        match error {
-            BaselineError::Policy(error) => error.into(),
-            BaselineError::TooLarge(_) | BaselineError::TenantFull | BaselineError::MeshFull => {
-                Self::bad_request(error.to_string())
-            }
-        }
-    }
 }
 
 const SAVE_PARAMETERS: &[&str] = &[

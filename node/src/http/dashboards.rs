@@ -4,11 +4,11 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use logmesh_access::Grant;
-use logmesh_admin::dashboards::{Client, DashboardError, Dashboards, Edit, Writer};
+use logmesh_admin::dashboards::{Client, DashboardError, Dashboards, Edit};
 use logmesh_api::dashboards::{DASHBOARD_BYTES_MAX, Save, Saved};
 use logmesh_protocol::replica::Replica;
 use logmesh_runtime::policies::PolicyError;
-use logmesh_runtime::policies::slots::Rank;
+use logmesh_runtime::policies::slots::Writer;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
@@ -93,8 +93,7 @@ async fn change(app: &App, caller: &Caller, edit: Edit) -> Answer<Saved> {
     let (client, node) = (client_of(app, caller, vec![caller.writable_tenant()?]), app.node);
     let (tell, told) = oneshot::channel();
     let rows = move |replica: &Replica, now| {
-        let writer = Writer { rank: Rank::of(replica, node), now: replica.clock_status(now).certain };
-        let (saved, rows) = Dashboards::of(replica.policies(), &client).edit(&edit, writer)?;
+        let (saved, rows) = Dashboards::of(replica.policies(), &client).edit(&edit, Writer::of(replica, node, now))?;
         let _ = tell.send(saved);
         Ok::<_, DashboardError>(rows)
     };

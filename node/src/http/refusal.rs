@@ -49,7 +49,7 @@ impl Refused {
 impl From<PolicyError> for Refused {
     fn from(error: PolicyError) -> Self {
         let status = match error {
-            PolicyError::Limit(_) => StatusCode::BAD_REQUEST,
+            PolicyError::Limit(_) | PolicyError::Refused(_) => StatusCode::BAD_REQUEST,
             PolicyError::Stopping | PolicyError::Unsaved => StatusCode::SERVICE_UNAVAILABLE,
         };
         Self::new(status, error.to_string())

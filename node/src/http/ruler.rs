@@ -13,7 +13,7 @@ use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderName, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post};
-use logmesh_alerts::groups::{GroupError, StoredGroup, removals};
+use logmesh_alerts::groups::{StoredGroup, removals};
 use logmesh_alerts::rule::{Group, check_name};
 use logmesh_alerts::ruler::Loaded;
 use logmesh_api::alerts::groups::{GROUPS_PATH, GroupSpec, to_yaml};
@@ -22,7 +22,6 @@ use logmesh_logql::{self as logql, QueryParams};
 use logmesh_protocol::replica::Replica;
 use logmesh_query::{Scope, result_len};
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::policies::slots::Rank;
 use serde_json::json;
 
 use super::caller::Caller;
@@ -169,14 +168,7 @@ async fn remove_group(
 }
 
 async fn put(app: &App, group: StoredGroup) -> Result<(), Refused> {
-    let node = app.node;
-    let row = move |replica: &Replica, now| {
-        group.put(replica.policies(), Rank::of(replica, node), replica.clock_status(now).certain).map(Some)
-    };
-    app.policies.change(row).await.map_err(|error| match error {
-        GroupError::Policy(error) => error.into(),
-        GroupError::TenantFull | GroupError::MeshFull => Refused::bad_request(error.to_string()),
-    })
+    Ok(app.policies.save(app.node, move |table, writer| group.put(table, writer)).await?)
 }
 
 /// Removes the groups with one change of the policies.

@@ -8,9 +8,10 @@ use logmesh_api::fields::SavedField;
 use logmesh_api::rules::ListedRule;
 use logmesh_intake::rules::{Definition, PREFIX, Rule, idle};
 use logmesh_intake::run_blocking;
-use logmesh_query::saved_fields::{self, SavedFields};
+use logmesh_query::saved_fields::SavedFields;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::policies::PolicyTable;
+use logmesh_runtime::policies::kinds;
 use serde_json::Value;
 
 use super::changes::{By, Kind, apply};
@@ -68,7 +69,7 @@ pub(super) async fn read_addition(app: &App, uri: &Uri) -> Result<Change, Refuse
 /// Translates the words of a rule with the present definitions of the fields that its tenant has saved.
 fn with_saved_fields(table: &PolicyTable, definition: Definition) -> Result<Definition, String> {
     let (Some(words), None) = (&definition.words, &definition.filter) else { return Ok(definition) };
-    let all = table.with_prefix(saved_fields::PREFIX).filter_map(|(_, text)| serde_json::from_str(text).ok());
+    let all = table.with_prefix(kinds::Kind::Field.prefix()).filter_map(|(_, text)| serde_json::from_str(text).ok());
     let tenants =
         definition.tenant.clone().map_or_else(|| all.map(|it: SavedField| it.tenant).collect(), |one| vec![one]);
     let saved = Vec::from_iter(SavedFields::of(table).visible(&tenants, None).into_iter().map(|(_, field)| field));

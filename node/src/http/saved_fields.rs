@@ -6,9 +6,9 @@ use axum::http::{StatusCode, Uri};
 use logmesh_analysis::capture::Capture;
 use logmesh_api::fields::SavedField;
 use logmesh_protocol::replica::Replica;
-use logmesh_query::saved_fields::{FieldError, SavedFields};
+use logmesh_query::saved_fields::SavedFields;
 use logmesh_runtime::clock::{Clock, rfc3339};
-use logmesh_runtime::policies::slots::{Rank, id_of};
+use logmesh_runtime::policies::slots::id_of;
 
 use super::body;
 use super::caller::Caller;
@@ -50,15 +50,8 @@ pub(super) async fn save(
         saved: rfc3339(Clock::timestamp()),
         ..SavedField::default()
     };
-    let (node, saved) = (app.node, field.clone());
-    let row = move |replica: &Replica, now| {
-        let (rank, now) = (Rank::of(replica, node), replica.clock_status(now).certain);
-        SavedFields::of(replica.policies()).put(&saved, rank, now).map(Some)
-    };
-    app.policies.change(row).await.map_err(|error| match error {
-        FieldError::Policy(error) => error.into(),
-        FieldError::TenantFull | FieldError::NameFull | FieldError::MeshFull => Refused::bad_request(error.to_string()),
-    })?;
+    let saved = field.clone();
+    app.policies.save(app.node, move |table, writer| SavedFields::of(table).put(&saved, writer)).await?;
     Ok(SortedJson(with_stages(field, &capture)))
 }
 
@@ -71,7 +64,8 @@ pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Ur
         return Err(Refused::new(StatusCode::NOT_FOUND, "there is no saved field with this id"));
     };
     caller.audit(&params.with("name", &field.name));
-    let rows = move |replica: &Replica, _| Ok::<_, Refused>(SavedFields::of(replica.policies()).removals(&id));
+    let rows =
+        move |replica: &Replica, _| Ok::<_, Refused>(SavedFields::of(replica.policies()).0.removals(|it| it == id));
     app.policies.change(rows).await?;
     Ok(StatusCode::NO_CONTENT)
 }

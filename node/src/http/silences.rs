@@ -4,12 +4,11 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use logmesh_access::Right;
-use logmesh_alerts::silences::{self, SilenceError};
+use logmesh_alerts::silences;
 use logmesh_api::alerts::silences::{NewSilence, Silence};
 use logmesh_protocol::replica::Replica;
-use logmesh_protocol::time::Now;
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::policies::slots::Rank;
+use logmesh_runtime::policies::slots::Writer;
 use logmesh_runtime::recorder::RESERVED_TENANTS;
 
 use super::body;
@@ -42,13 +41,8 @@ pub(super) async fn add(
     };
     let silence = silences::define(&new, owner, Clock::timestamp())?;
     caller.audit(&audited(&silence));
-    let (node, saved) = (app.node, silence.clone());
-    let row = move |replica: &Replica, now: Now| {
-        let members = || replica.members_table().members();
-        let rank = Rank { position: members().filter(|row| row.node < node).count(), members: members().count() };
-        silences::put(replica.policies(), &saved, rank, now.timestamp).map(Some)
-    };
-    app.policies.change(row).await?;
+    let (saved, now) = (silence.clone(), Clock::timestamp());
+    app.policies.save(app.node, move |table, writer| silences::put(table, &saved, Writer { now, ..writer })).await?;
     Ok(SortedJson(silence))
 }
 
@@ -66,16 +60,10 @@ pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Ur
         ));
     }
     caller.audit(&audited(&silence));
-    let copies = silences::keys_of(&app.policies.table(), id).len();
-    for _ in 0..copies {
-        // The key is looked up again, because another silence may have taken it meanwhile.
-        let id = silence.id.clone();
-        let row = move |replica: &Replica, _| {
-            let key = silences::keys_of(replica.policies(), &id).pop();
-            Ok::<_, SilenceError>(key.and_then(|key| replica.policies().remove(key)))
-        };
-        app.policies.change(row).await?;
-    }
+    let rows = move |replica: &Replica, _| {
+        Ok::<_, Refused>(silences::slots(replica.policies()).removals(|id| id == silence.id))
+    };
+    app.policies.change(rows).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -92,18 +80,6 @@ fn visible(app: &App, caller: &Caller) -> Result<Vec<Silence>, Refused> {
 fn audited(silence: &Silence) -> Params {
     let params = Params::default().with("id", &silence.id).with("matchers", &silence.matchers);
     params.with("until", &silence.until).with("comment", &silence.comment)
-}
-
-impl From<SilenceError> for Refused {
-    fn from(error: SilenceError) -> Self {
-        match error {
-            SilenceError::Policy(error) => error.into(),
-            SilenceError::Invalid(_)
-            | SilenceError::TooLarge(_)
-            | SilenceError::TenantFull
-            | SilenceError::MeshFull => Self::bad_request(error.to_string()),
-        }
-    }
 }
 
 /// Maximum size of the body. Larger than any silence, so that the error can name the limit of silences.

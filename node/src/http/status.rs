@@ -1,8 +1,6 @@
 //! Collects the state of a node and its mesh, for `logmesh status`.
 
 use logmesh_access::{Grant, Right};
-use logmesh_admin::changes::HISTORY_PREFIX;
-use logmesh_admin::views;
 use logmesh_alerts::silences;
 use logmesh_api::archive::Archive;
 use logmesh_api::hosts::Forwarding;
@@ -10,18 +8,18 @@ use logmesh_api::status::{
     Balance, CutRecords, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, NodeState, RefusedPeer, Repair,
     Segment, SegmentTotals, ShorterRetention, Status, Store,
 };
-use logmesh_intake::forwarders::key;
 use logmesh_intake::rules::idle;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{BalanceStatus, ClockStatus, RepairStatus, Replica, RetentionStatus};
 use logmesh_protocol::version::Versions;
-use logmesh_protocol::{archive, placement};
 use logmesh_query::locked_out::LockedOut;
 use logmesh_runtime::announce::PeerRefusal;
 use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::config::listen::setting_against;
 use logmesh_runtime::jobs::Phase;
 use logmesh_runtime::mesh;
+use logmesh_runtime::policies::PolicyTable;
+use logmesh_runtime::policies::kinds::{Join, Kind};
 use logmesh_runtime::policies::retention::is_far_exceeded;
 use logmesh_store::Stats;
 
@@ -46,7 +44,6 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         mesh::NodeState::Stopping => NodeState::Stopping,
     };
     let (join, unready_reason) = (app.join.borrow().clone(), app.unready_reason());
-    let policy_count = app.policies.table().with_prefix("").filter(|(key, _)| is_counted(key)).count();
     let (mut drop_rules, mut drops) = app.intake.drops();
     drop_rules.retain(|rule| rule.definition.tenant.as_ref().is_none_or(|tenant| grant.covers(tenant)));
     drops.retain(|drops| grant.covers(&drops.tenant));
@@ -66,7 +63,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         disk: app.disk(),
         balance,
         deletion_count,
-        policy_count,
+        policy_count: count_refused(&app.policies.table()),
         drop_rules: drop_rules.iter().map(|rule| rule.name.clone()).collect(),
         idle_rules: drop_rules.iter().filter_map(|rule| idle_days(&rule.name)).collect(),
         drops,
@@ -98,10 +95,10 @@ async fn delivery(app: &App, grant: &Grant) -> Option<Forwarding> {
     Some(Forwarding { is_outdated, ..forwarding.status(grant.covers_all()) })
 }
 
-/// Returns whether a policy keeps a node from joining another mesh.
-fn is_counted(key: &str) -> bool {
-    let others = [HISTORY_PREFIX, views::PREFIX, silences::PREFIX, placement::SHED_PREFIX];
-    !others.iter().chain(&[archive::PREFIX, key::PREFIX, idle::PREFIX]).any(|prefix| key.starts_with(prefix))
+/// Returns the number of policies that keep a node from joining another mesh.
+fn count_refused(table: &PolicyTable) -> usize {
+    let is_refused = |(key, _): &(&str, &str)| matches!(Kind::of(key).declared().join, Join::Refused);
+    table.with_prefix("").filter(is_refused).count() + silences::in_force(table, Clock::timestamp()).len()
 }
 
 /// Removes the sums over all tenants, from which a client could subtract its own records. Problems and backlogs stay.

@@ -3,11 +3,11 @@
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
-use logmesh_admin::views::{ViewError, Views};
+use logmesh_admin::views::Views;
 use logmesh_api::views::{View, read_name};
 use logmesh_protocol::replica::Replica;
 use logmesh_runtime::clock::{Clock, rfc3339};
-use logmesh_runtime::policies::slots::{Rank, id_of};
+use logmesh_runtime::policies::slots::id_of;
 
 use super::body;
 use super::caller::Caller;
@@ -42,11 +42,8 @@ pub(super) async fn save(
         author: app.auth.as_ref().map(|_| grant.name.clone()),
         saved: rfc3339(Clock::timestamp()),
     };
-    let (node, saved) = (app.node, view.clone());
-    let row = move |replica: &Replica, now| {
-        Views::of(replica.policies()).put(&saved, Rank::of(replica, node), replica.clock_status(now).certain).map(Some)
-    };
-    app.policies.change(row).await?;
+    let saved = view.clone();
+    app.policies.save(app.node, move |table, writer| Views::of(table).put(&saved, writer)).await?;
     Ok(SortedJson(view))
 }
 
@@ -58,16 +55,9 @@ pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Ur
     visible.retain(|view| view.id == id);
     let view = visible.pop().ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, "there is no view with this id"))?;
     caller.audit(&params.with("name", &view.name));
-    let copies = Views::of(&app.policies.table()).keys_of(&view.id).count();
-    for _ in 0..copies {
-        // The key is looked up again, because another view may have taken it meanwhile.
-        let id = view.id.clone();
-        let row = move |replica: &Replica, _| {
-            let key = Views::of(replica.policies()).keys_of(&id).last();
-            Ok::<_, ViewError>(key.and_then(|key| replica.policies().remove(key)))
-        };
-        app.policies.change(row).await?;
-    }
+    let rows =
+        move |replica: &Replica, _| Ok::<_, Refused>(Views::of(replica.policies()).0.removals(|id| id == view.id));
+    app.policies.change(rows).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -75,17 +65,6 @@ pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Ur
 fn read_parameters(text: &str) -> String {
     let pairs = form_urlencoded::parse(text.trim_start_matches('?').as_bytes()).filter(|(name, _)| name != "tenant");
     form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
-}
-
-impl From<ViewError> for Refused {
-    fn from(error: ViewError) -> Self {
-        match error {
-            ViewError::Policy(error) => error.into(),
-            ViewError::TooLarge(_) | ViewError::TenantFull | ViewError::MeshFull => {
-                Self::bad_request(error.to_string())
-            }
-        }
-    }
 }
 
 /// Maximum size of the form. Larger than any view, so that the error can name the limit of views.

@@ -126,7 +126,7 @@ impl Record {
 }
 
 /// The beginning of the keys of the records.
-pub const PREFIX: &str = "history/";
+const PREFIX: &str = logmesh_runtime::policies::kinds::Kind::Change.prefix();
 /// Maximum records. A further change removes the oldest.
 const RECORDS_MAX: usize = 100;
 /// Maximum keys of all nodes, including removed ones. A small part of the rows that the table can have.

@@ -12,13 +12,14 @@ use logmesh_query::{Masks, Texts};
 use logmesh_runtime::jobs::Outcome;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_runtime::policies::PolicyError;
+use logmesh_runtime::policies::kinds::Kind;
 use logmesh_store::{PurgeError, Store};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::quotes::{Quote, examine, kind};
+use crate::quotes::{Quote, examine};
 use crate::services::Services;
 
 /// The result of the last check of the policies.
@@ -84,7 +85,7 @@ pub(crate) fn clean_settings(store: &Store, mesh: &Mesh, masks: &Masks) -> Resul
 }
 
 async fn replace(services: &Services, old: PolicyRow, new: PolicyRow) {
-    let kind = kind(&old.key);
+    let kind = Kind::of(&old.key).declared().one;
     let row = move |replica: &Replica, _| {
         Ok::<_, PolicyError>((replica.policies().row(&old.key) == Some(&old)).then_some(new))
     };

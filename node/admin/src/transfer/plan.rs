@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 
 use logmesh_access::TOKEN_ROWS;
 use logmesh_api::transfer::{StateReport, StateRequest};
-use logmesh_intake::forwarders::key;
 use logmesh_intake::rules::{self, idle};
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::mesh_settings::MeshSetting;
@@ -21,6 +20,7 @@ use logmesh_protocol::retention::Terms;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::rfc3339;
+use logmesh_runtime::policies::kinds::{Kind, Restore};
 use logmesh_runtime::snapshot::Snapshot;
 
 pub(super) use self::archived::with_archived;
@@ -62,17 +62,6 @@ struct Inputs<'a> {
     backup: &'a Snapshot,
     request: &'a StateRequest,
     facts: &'a Facts,
-}
-
-/// How a kind of policy is restored.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    /// It is about the nodes of the old mesh, or [`retention`] restores it.
-    Skipped,
-    /// The later change always wins.
-    Merged(&'static str),
-    /// A rewind takes later changes back.
-    Rewound(&'static str),
 }
 
 impl Plan {
@@ -126,26 +115,26 @@ impl Plan {
         let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
         for row in backup.policies.rows().filter(|row| !row.is_over(facts.now)) {
             let is_new = table.row(&row.key).is_none_or(|known| !known.includes(row));
-            match kind_of(&row.key) {
-                Kind::Skipped => {}
-                Kind::Rewound(noun) if request.rewinds && table.row(&row.key).is_some() => {
+            match Kind::of(&row.key).declared().restore {
+                Restore::Skipped => {}
+                Restore::Rewound(noun) if request.rewinds && table.row(&row.key).is_some() => {
                     self.rewind(table, (noun, &row.key), Some(row), facts.now);
                 }
-                Kind::Merged(_) if is_new && own_token.as_ref() == Some(&row.key) => {
+                Restore::Merged(_) if is_new && own_token.as_ref() == Some(&row.key) => {
                     self.report
                         .notes
                         .push("the backup has revoked the token of this command; it stays valid".to_owned());
                 }
-                Kind::Merged(noun) | Kind::Rewound(noun) if is_new => {
+                Restore::Merged(noun) | Restore::Rewound(noun) if is_new => {
                     *counts.entry(noun).or_default() += u64::from(row.value.is_some());
                     self.policies.push(row.clone());
                 }
-                Kind::Merged(_) | Kind::Rewound(_) => {}
+                Restore::Merged(_) | Restore::Rewound(_) => {}
             }
         }
         let later = table.rows().filter(|row| request.rewinds && backup.policies.row(&row.key).is_none());
         for row in later {
-            if let Kind::Rewound(noun) = kind_of(&row.key) {
+            if let Restore::Rewound(noun) = Kind::of(&row.key).declared().restore {
                 self.rewind(table, (noun, &row.key), None, facts.now);
             }
         }
@@ -178,30 +167,3 @@ impl Plan {
 fn has_tenant(request: &StateRequest, row: &Deletion) -> bool {
     request.tenants.is_empty() || request.tenants.contains(&row.tenant)
 }
-
-fn kind_of(key: &str) -> Kind {
-    KINDS.iter().find(|(prefix, _)| key.starts_with(prefix)).map_or(Kind::Merged("other policies"), |(_, kind)| *kind)
-}
-
-/// The beginnings of keys. The first that matches applies.
-const KINDS: &[(&str, Kind)] = &[
-    (TOKEN_ROWS, Kind::Merged("tokens")),
-    (key::PREFIX, Kind::Merged("enrolment keys and revocations")),
-    ("history/", Kind::Merged("entries of the history")),
-    ("limit/", Kind::Rewound("limits")),
-    ("rule/", Kind::Rewound("rules")),
-    ("rule-matched/", Kind::Skipped),
-    ("rule-group/", Kind::Rewound("groups of alerting rules")),
-    ("receiver/", Kind::Rewound("receivers")),
-    ("silence/", Kind::Rewound("silences")),
-    ("view/", Kind::Rewound("views")),
-    ("dashboard/", Kind::Rewound("versions of dashboards")),
-    ("baseline/", Kind::Rewound("versions of baselines")),
-    ("field/", Kind::Rewound("saved fields")),
-    ("retention/assigned/", Kind::Rewound("assignments of classes")),
-    ("retention/evicted/", Kind::Merged("warnings about evicted hours")),
-    ("retention/", Kind::Skipped),
-    ("placement/", Kind::Skipped),
-    ("deletions/", Kind::Skipped),
-    ("archive/", Kind::Skipped),
-];

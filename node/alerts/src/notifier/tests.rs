@@ -9,7 +9,7 @@ use logmesh_protocol::replica::Peer;
 use logmesh_query::{Quoted, Texts};
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::facts::PAGERS;
-use logmesh_runtime::policies::slots::Rank;
+use logmesh_runtime::policies::slots::Writer;
 
 use super::*;
 use crate::alert::{Alert, Pairs};
@@ -293,8 +293,10 @@ impl Node {
     fn silence(&self, matchers: &str, owner: Silence) -> String {
         let new = NewSilence { matchers: matchers.into(), ..NewSilence::default() };
         let silence = silences::define(&new, owner, Clock::timestamp()).unwrap();
-        self.change(|table| silences::put(table, &silence, Rank { position: 0, members: 1 }, Clock::timestamp()).ok());
-        silences::keys_of(&self.table.borrow(), &silence.id)[0].to_owned()
+        self.change(|table| {
+            silences::put(table, &silence, Writer { position: 0, members: 1, now: Clock::timestamp() }).ok()
+        });
+        silences::slots(&self.table.borrow()).find(&silence.id).unwrap().0.to_owned()
     }
 
     fn notify(&self, tenant: &str, minute: i64, alerts: &str, verdict: Verdict) -> String {

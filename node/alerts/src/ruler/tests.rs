@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use logmesh_logql::{Expr, QueryParams, QueryResult, Sample, SeriesLabels, Stream, StreamEntry};
 use logmesh_protocol::query::{Completeness, MissingFrom, Reason};
 use logmesh_query::{QueryError, Scope};
-use logmesh_runtime::policies::slots::Rank;
+use logmesh_runtime::policies::slots::Writer;
 use logmesh_runtime::recorder::{RecordQueue, Recorder};
 
 use super::ports::Answer;
@@ -148,7 +148,7 @@ impl Node {
             spec,
         };
         let mut table = PolicyTable::clone(&self.policies.borrow());
-        let row = group.put(&table, Rank { position: 0, members: 1 }, Clock::timestamp()).unwrap();
+        let row = group.put(&table, Writer { position: 0, members: 1, now: Clock::timestamp() }).unwrap();
         table.merge([row]);
         self.policies.send_replace(Arc::new(table));
         self.id = group.id();

@@ -166,10 +166,8 @@ impl Identity {
     }
 }
 
-/// The beginning of all policies about forwarders.
-pub const PREFIX: &str = "forwarder/";
 /// The prefix of the keys. Removing a row revokes the key with all its hosts.
-pub(crate) const KEY_ROWS: &str = "forwarder/key/";
+pub(crate) const KEY_ROWS: &str = logmesh_runtime::policies::kinds::Kind::EnrolmentKey.prefix();
 /// The prefix of the keys that are revoked without their hosts.
 pub const CLOSED_ROWS: &str = "forwarder/closed/";
 /// The prefix of revoked credentials.

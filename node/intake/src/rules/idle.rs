@@ -60,7 +60,7 @@ fn marked(table: &PolicyTable, name: &str) -> Option<Timestamp> {
 }
 
 /// The beginning of the keys of marks.
-pub const PREFIX: &str = "rule-matched/";
+const PREFIX: &str = logmesh_runtime::policies::kinds::Kind::RuleMark.prefix();
 /// The age at which a match renews a mark. Each renewal is a change of the policies on all nodes.
 const RENEWAL: Duration = Duration::from_hours(6);
 /// How long a node remembers a match, so that a forwarder can report it after a pause.

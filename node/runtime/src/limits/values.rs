@@ -112,6 +112,6 @@ pub fn rows(table: &PolicyTable) -> impl Iterator<Item = (&str, &str, &str)> {
     })
 }
 
-const PREFIX: &str = "limit/";
+const PREFIX: &str = crate::policies::kinds::Kind::Limit.prefix();
 /// Default of `limits.burst`. Shippers send about once a second, and wait at least a second after a refusal.
 const BURST_MILLIS: u64 = 2000;

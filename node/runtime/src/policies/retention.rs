@@ -278,7 +278,7 @@ fn shown(time: Timestamp) -> jiff::Timestamp {
     jiff::Timestamp::from_second(time.as_nanos() / 1_000_000_000).unwrap_or_default()
 }
 
-const ASSIGNED: &str = "retention/assigned/";
+const ASSIGNED: &str = crate::policies::kinds::Kind::Assignment.prefix();
 /// An excess over a budget up to this is not reported. A guess.
 const EXCESS_PERCENT_MAX: u64 = 25;
 /// The same while moved copies are in their notice period, after which the budget may delete records.

@@ -7,13 +7,13 @@ use logmesh_admin::quotes;
 use logmesh_api::deletions::{Place, Untouched};
 use logmesh_api::wording::human_duration;
 use logmesh_bucket::{OldVersions, Patience};
-use logmesh_intake::forwarders::key;
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::replica::{RequestStage, RequestStatus};
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::Texts;
 use logmesh_runtime::clock::rfc3339;
+use logmesh_runtime::policies::kinds::Kind;
 use logmesh_store::object::{Name, PREFIX};
 use tokio::time::timeout;
 
@@ -45,7 +45,7 @@ pub(super) async fn places(app: &App, requests: &[RequestStatus]) -> Result<Vec<
 
 /// Returns a place if the mesh has had forwarders. They never learn of an erasure, because it would tell them the secret.
 fn forwarders(app: &App) -> Option<Untouched> {
-    app.policies.table().rows().find(|row| row.key.starts_with(key::PREFIX))?;
+    app.policies.table().rows().find(|row| row.key.starts_with(Kind::Revocation.prefix()))?;
     let longest =
         app.forwarders.roster.lock().rows().map(|row| row.retention_seconds).max().filter(|seconds| *seconds > 0);
     let term = longest
@@ -61,8 +61,9 @@ async fn with_texts(app: &App) -> Result<Vec<Untouched>, Refused> {
     let (table, masks) = (app.policies.table(), app.deleted.borrow().masks.clone());
     let search = move || {
         let quoting = table.rows().filter(|row| quotes::examine(&masks, row).is_some());
-        let kinds =
-            BTreeSet::from_iter(quoting.map(|row| (quotes::kind(&row.key), masks.erased_texts.are_in(&row.key))));
+        let kinds = BTreeSet::from_iter(
+            quoting.map(|row| (Kind::of(&row.key).declared().one, masks.erased_texts.are_in(&row.key))),
+        );
         let policies = kinds.into_iter().map(|(kind, is_in_key)| match is_in_key {
             false => found(Place::Policy, format!("An erased text is in {kind}. Change or remove that.")),
             true => {

@@ -4,11 +4,11 @@ use logmesh_api::transfer::StateRequest;
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::policy::{PolicyRow, PolicyTable};
 use logmesh_protocol::retention::{Definition, Definitions};
+use logmesh_runtime::policies::kinds::{Kind, Restore};
 use logmesh_runtime::snapshot::Snapshot;
 
 use super::super::TransferError;
 use super::retention::CLASS;
-use super::{Kind, kind_of};
 
 /// Returns the state to restore. A mesh that `joins` the archive gets all of it, and any other only its deletions. A rewind
 /// leaves out what it would take back.
@@ -51,7 +51,7 @@ fn policies(backup: &PolicyTable, archived: &PolicyTable, rewinds: bool) -> Poli
         let is_longer = term(old.named(name)?) > term(new.named(name)?);
         Some(is_longer && (rewinds || backup.row(key)?.includes(archived.row(key)?)))
     };
-    let is_rewound = |row: &PolicyRow| rewinds && matches!(kind_of(&row.key), Kind::Rewound(_));
+    let is_rewound = |row: &PolicyRow| rewinds && matches!(Kind::of(&row.key).declared().restore, Restore::Rewound(_));
     let mut table = PolicyTable::default();
     table.merge(backup.rows().filter(|row| stays(&row.key) != Some(false)).cloned());
     table.merge(archived.rows().filter(|row| stays(&row.key) != Some(true) && !is_rewound(row)).cloned());
