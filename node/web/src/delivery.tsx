@@ -2,21 +2,10 @@
 
 import type { VNode } from "preact";
 import { bytes, count, plural } from "./format";
+import type * as api from "./openapi";
 import { type Figure, Summary } from "./summary";
 
-/** The field `forwarding` of `/logmesh/v1/status`. */
-export interface Forwarding {
-  host: string;
-  member: string | null;
-  unsent_batches: number;
-  unconfirmed_batches: number;
-  unconfirmed_bytes: number;
-  is_outdated: boolean;
-  sent_bytes: number;
-  refused_records: number;
-  lost_batches: number;
-  problems: string[];
-}
+export type Forwarding = api.Forwarding;
 
 export function Delivery({ delivery }: { delivery: Forwarding }): VNode {
   const { host, member, unconfirmed_batches: unconfirmed, lost_batches: lost, problems } = delivery;

@@ -10,36 +10,13 @@ import { focusActive } from "./list";
 import { withStage } from "./logql";
 import { members } from "./members";
 import { askOwn, bounds, getJson, type Reply, toMissing } from "./node";
+import type * as api from "./openapi";
 import { addressFor, adjust, type Answer, answer, place } from "./search";
 import { describeBounds, nanos, type Range } from "./time";
 
-/** The answer of `/logmesh/v1/compare`. */
-interface Report {
-  verdict: "different" | "alike" | "too_few_lines";
-  selection: { lines: number; examined: number };
-  baseline: { lines: number; examined: number };
-  findings: Finding[];
-  range?: { start: string; end: string };
-  baseline_range?: { start: string; end: string };
-  units?: { field: string; selection: number; baseline: number };
-  /** An id that repeats in lines that count as independent. */
-  repetition?: { field: string };
-  unmatched?: { parameter: string; summary: string }[];
-  /** This and the following are only in a comparison with a saved baseline. */
-  reason?: string;
-  minor?: Finding[];
-  each?: string | null;
-  groups?: (Pick<Report, "verdict" | "findings"> & { value: string })[];
-  groups_left_out?: number;
-  left_out?: string[];
-}
-
-/** A part of the answer of `/logmesh/v1/baselines`. */
-interface Baseline {
-  name: string;
-  /** The field of its groups. */
-  each: string | null;
-}
+/** Only a comparison with a saved baseline has all fields of `Drift`. */
+type Report = api.Answers["GET compare"]["data"] & Partial<api.Drift>;
+type Baseline = api.Answers["GET baselines"][number];
 
 const TITLE = "What is different here?";
 /** The fields that the histogram already shows. */

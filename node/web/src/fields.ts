@@ -4,7 +4,9 @@ import { NO_PAIR, parseAccess } from "./access";
 import type { Source } from "./logql";
 import { withParser } from "./logql";
 import type { Labels, Line } from "./lines";
+import type { Present } from "./narrow";
 import { askCounts, bounds, type Growing } from "./node";
+import type * as api from "./openapi";
 import { withSaved } from "./saved";
 import type { Range } from "./time";
 
@@ -251,16 +253,15 @@ export function countThere(
 ): Promise<void> {
   const lines = withSaved(source === "parsed" ? withParser(query, parser) : query, [name]);
   const params = { query: lines, field: name, ...bounds(range) };
-  type Values = { lines: number; distinct: number; values: Top["rows"] };
   if (!unit)
-    return askCounts<Values>("values", { ...params, limit: TOP }, signal, result =>
+    return askCounts<api.ValueCounts>("values", { ...params, limit: TOP }, signal, result =>
       show({ rows: result.data.values, distinct: result.data.distinct }, result),
     );
   const row = (n: number): [string, number] => {
     const size = +(unit === "duration" ? n * 1000 : n).toPrecision(15);
     return [size + { number: "", duration: "ms", bytes: "B" }[unit], size];
   };
-  type Percentiles = Record<"lines" | "p50" | "p95" | "p99" | "max", number>;
+  type Percentiles = Present<api.Percentiles, "p50" | "p95" | "p99" | "max">;
   return askCounts<Percentiles>("percentiles", { ...params, unit }, signal, result => {
     const { lines, p50, p95, p99, max } = result.data;
     show({ rows: lines ? [p50, p95, p99, max].map(row) : [] }, result);

@@ -4,27 +4,10 @@ import type { VNode } from "preact";
 import { Choice, filter } from "./filter";
 import { bytes, length, share, visible } from "./format";
 import type { Filter } from "./logql";
+import type * as api from "./openapi";
 
-export type Finding = {
-  field: string;
-  sources: ("labels" | "metadata" | "query" | "json" | "logfmt")[];
-  selection: number;
-  baseline: number;
-  with?: Finding[];
-  /** The usual numbers of the field, which the sizes leave out. */
-  besides?: number[];
-  /** Only a comparison with a saved baseline names the change. */
-  change?: keyof typeof CHANGES;
-} & (
-  | { kind: "value"; value: string }
-  | { kind: "presence" }
-  | { kind: "numbers"; percentile: number; unit: Unit }
-  | { kind: "outside"; min: number; max: number; unit: Unit }
-  | { kind: "numeric" }
-  | { kind: "unknown" }
-);
-
-type Unit = "none" | "seconds" | "bytes";
+export type Finding = api.Finding;
+type Unit = api.Unit;
 
 const CHANGES = {
   shift: "shifted",

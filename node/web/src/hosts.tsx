@@ -8,24 +8,11 @@ import { BoardLink } from "./dashboards/link";
 import { FindBar } from "./findbar";
 import { bytes, count, length, plural, visible } from "./format";
 import { getJson } from "./node";
+import type * as api from "./openapi";
 import { Command } from "./shell";
 import { useSorting } from "./sorting";
 
-/** An item of `/logmesh/v1/hosts`. */
-interface Host {
-  name: string;
-  id: string;
-  role: string;
-  state: string;
-  version: string;
-  contact_seconds_ago: number | null;
-  lag_seconds: number | null;
-  lines_per_second: number | null;
-  bytes_per_second: number | null;
-  key: string | null;
-  labels: Record<string, string>;
-  notes: string[];
-}
+type Host = api.Answers["GET hosts"][number];
 
 /** A host, and the text in which words are looked for. */
 type Listed = Host & { text: string };

@@ -2,16 +2,13 @@
 
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import type { Narrow } from "./narrow";
 import { readReply, request } from "./node";
+import type * as api from "./openapi";
 import { sentence } from "./translation";
 import { inTurns } from "./turns";
 
-/** The answer of `/logmesh/v1/matching`. */
-export interface Matching {
-  state: "matched" | "unmatched" | "unknown";
-  /** Empty if the query has matched. */
-  message: string;
-}
+export type Matching = Narrow<api.Answers["GET matching"], { state: "matched" | "unmatched" | "unknown" }>;
 
 /** Milliseconds until a query that has not matched is asked about again. */
 const PAUSE = 15_000;

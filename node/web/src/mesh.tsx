@@ -3,38 +3,20 @@
 import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useEffect } from "preact/hooks";
-import { Delivery, type Forwarding } from "./delivery";
+import { Delivery } from "./delivery";
 import { Events } from "./events";
 import { bytes, count, length, plural, share } from "./format";
 import { Hosts } from "./hosts";
+import type { Narrow } from "./narrow";
 import { getJson, type Member, nameOf } from "./node";
 import { isAnswering, isForwarder, namesOf, silentSince } from "./members";
 import { Nodes, used } from "./nodes";
+import type * as api from "./openapi";
 import { Command } from "./shell";
 import { type Collection, Sources } from "./sources";
 import { type Figure, Summary } from "./summary";
 
-/** The parts of `/logmesh/v1/status` that the page shows. */
-interface Status {
-  unready_reason: string | null;
-  restricted?: boolean;
-  collect: Collection | null;
-  copies: number;
-  expiry: { retention_seconds: number; clock_in_doubt: boolean };
-  members: Member[];
-  /** None if the mesh has no forwarders. */
-  forwarders?: object | null;
-  /** Set on a forwarder. */
-  forwarding?: Forwarding | null;
-  refused: { node: string; reason: string }[];
-  segments: { count: number; batches: number; bytes: number; under_copied: number };
-  repair: {
-    in_sync: number;
-    damaged_batches: number;
-    unrestored_batches: number;
-    last_round_seconds_ago: number | null;
-  };
-}
+type Status = Narrow<api.Answers["GET status"], { collect: Collection | null; members: Member[] }>;
 
 const status = signal<Status | null>(null);
 const PAUSE = 2000;

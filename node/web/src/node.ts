@@ -1,6 +1,8 @@
 // Requests to the node that serves this page. It answers for the whole mesh.
 
 import { signal } from "@preact/signals";
+import type { Narrow, Present } from "./narrow";
+import type * as api from "./openapi";
 import { HOME, NodeError, send } from "./send";
 import { withToken } from "./session";
 import type { Range } from "./time";
@@ -9,16 +11,20 @@ import { nanos, parseTime } from "./time";
 /** Whose logs are read. Empty means that the node, or a proxy before it, decides. */
 export const tenant = signal("");
 
-export interface Completeness {
-  complete: boolean;
-  missing?: Cause[];
-  /** A complete answer has warnings if a disk budget has deleted lines in its range. */
-  warnings?: string[];
-  /** Whether the lines of forwarders have arrived, if the mesh has any. It does not affect `complete`. */
-  forwarders?: "complete" | "recent" | "late";
-  /** The first of the late ones that the reader may know of. */
-  late_forwarders?: { host: string; included_until: string | null }[];
-}
+type Slice = Extract<api.Answers["GET search"], { data: unknown }>;
+
+export type Completeness = Narrow<
+  Pick<Slice, "complete" | "missing" | "warnings" | "forwarders" | "late_forwarders">,
+  {
+    missing?: Cause[];
+    /** A complete answer has warnings if a disk budget has deleted lines in its range. */
+    warnings?: string[];
+    /** Whether the lines of forwarders have arrived, if the mesh has any. It does not affect `complete`. */
+    forwarders?: "complete" | "recent" | "late";
+    /** The first of the late ones that the reader may know of. */
+    late_forwarders?: { host: string; included_until: string | null }[];
+  }
+>;
 
 /** Returns only the fields of a reply that are about its completeness. */
 export const completenessOf = (reply: Completeness): Completeness => {
@@ -27,25 +33,19 @@ export const completenessOf = (reply: Completeness): Completeness => {
 };
 
 /** A reason why lines may be missing, as `deploy/manual/api.md` describes it. */
-export interface Cause {
+export type Cause = {
   node?: string;
   reason: string;
   message: string;
   away_since?: string | null;
   included_until?: string | null;
   at_least_batches?: number;
-}
+};
 
 /** A part of a query, in Unicode code points. */
-export interface Excerpt {
-  position: number;
-  length: number;
-}
+export type Excerpt = Pick<Diagnosis, "position" | "length">;
 
-export interface Diagnosis extends Excerpt {
-  message: string;
-  suggestion: string | null;
-}
+export type Diagnosis = Required<Omit<api.Answers["GET check"], "valid">>;
 
 /** Converts an excerpt to the offsets of a JavaScript string. */
 export function offsetsOf(query: string, { position, length }: Excerpt): [number, number] {
@@ -111,20 +111,19 @@ export async function readReply<T>(response: Response): Promise<Reply<T>> {
 }
 
 /** A part of an answer that arrives while its query runs. */
-export interface Part<T> extends Reply<T> {
-  progress: number;
-  done: boolean;
+export interface Part<T> extends Reply<T>, Pick<Slice, "progress" | "done"> {
   /** It continues the answer without the nodes that the query waits for. Later parts replace it. */
-  interim?: boolean;
+  interim?: NonNullable<Slice["interim"]>;
 }
 
 export type Interim<T> = T & Pick<Part<unknown>, "interim">;
 
 /** The result of a count so far. */
-export interface Growing<T> extends Part<T> {
-  counted_from: string;
-  bytes: number;
-}
+export type Growing<T> = Part<T> & Present<Pick<Slice, "counted_from" | "bytes">, "counted_from" | "bytes">;
+
+/** The fields of the lines that can stand in place of a part. */
+type Notice = Partial<Extract<api.Answers["GET search"], { waiting_for: unknown }>> &
+  (Extract<api.Answers["GET search"], { error: unknown }> | { error?: undefined });
 
 /** Partial results are held back for this many milliseconds, so that a fast answer does not flicker. */
 const QUIET = 80;
@@ -172,7 +171,7 @@ async function readLines<P extends Part<unknown>>(sent: Sent, { take, show }: Re
     const lines = value.split("\n");
     lines[0] = rest + lines[0];
     rest = lines.pop()!;
-    for (const part of lines.map(line => JSON.parse(line))) {
+    for (const part of lines.map((line): P & Notice => JSON.parse(line))) {
       if (!part.interim) setAwaited(sent, part.waiting_for);
       if (part.waiting_for) continue;
       clearTimeout(timer);
@@ -221,23 +220,7 @@ export type QueryData = { stats?: Stats } & (
   { resultType: "streams"; result: Stream[] } | { resultType: "matrix"; result: Series[] }
 );
 
-export interface Member {
-  node: string;
-  name: string;
-  state: "live" | "away" | "leaving" | "departed" | "refused";
-  self: boolean;
-  address: string;
-  zone: string;
-  version: string;
-  since_seconds: number | null;
-  clean: boolean;
-  given_up: boolean;
-  owed_batches: number;
-  owed_bytes: number;
-  disk: string;
-  /** None if the node has not announced it. */
-  usage: Record<"disk_bytes" | "free_bytes" | "stored_bytes" | "lines_per_second" | "bytes_per_second", number> | null;
-}
+export type Member = Narrow<api.Member, { state: "live" | "away" | "leaving" | "departed" | "refused" }>;
 
 /** Returns a node's name, or the end of its id, as in the node's own messages. */
 export const nameOf = (member: Member): string => member.name || member.node.slice(-8);

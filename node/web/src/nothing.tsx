@@ -7,6 +7,7 @@ import { moment, plural, visible } from "./format";
 import { Lines } from "./lines";
 import { filtersOf } from "./logql";
 import { ask, askOwn, bounds, type Sample } from "./node";
+import type * as api from "./openapi";
 import { plain } from "./readable";
 import { answer, complete, go, place, type Place } from "./search";
 import type { Range } from "./time";
@@ -20,11 +21,7 @@ interface Hint {
   change: Partial<Place>;
 }
 
-/** The answer of `/logmesh/v1/words/why`. */
-interface Why {
-  message: string;
-  hints: { term: string; kind: "without" | "instead"; replacement?: string; words: string; lines: number }[];
-}
+type Why = api.Answers["GET words/why"];
 
 /** Longer ranges, in days. */
 const WIDER: [number, string][] = [

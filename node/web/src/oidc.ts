@@ -1,12 +1,13 @@
 // Gets tokens from an OpenID Connect provider: the authorization code flow with PKCE (RFC 7636).
 
+import type { Narrow } from "./narrow";
+import type * as api from "./openapi";
 import { HOME, send } from "./send";
 
-export interface Provider {
-  url: string;
-  client_id: string;
-  scope: string;
-}
+export type Provider = Record<"url" | "client_id" | "scope", string>;
+type Login = Narrow<api.Answers["GET login"], { provider: Provider | null }>;
+/** Only the answer to a refresh can lack a token. */
+type Granted = Narrow<api.Answers["POST login"], { expires_in?: number }>;
 
 export interface Tokens {
   token: string;
@@ -22,7 +23,8 @@ const RENEW_AFTER = 0.8;
 /** The lifetime to assume if a refresh gives no token. */
 const RETRY_SECONDS = 60;
 
-export const findProvider = async (): Promise<Provider | null> => (await (await send(PATH)).json()).provider;
+export const findProvider = async (): Promise<Provider | null> =>
+  ((await (await send(PATH)).json()) as Login).provider;
 
 /** Opens the provider's page. With `mustAsk`, it asks for a password even if it knows this browser. */
 export async function visitProvider({ url, client_id, scope }: Provider, mustAsk: boolean): Promise<void> {
@@ -55,9 +57,9 @@ export async function returnFromProvider(): Promise<Tokens | null> {
 /** Exchanges a code or a refresh token for new tokens. If a refresh gives no token, `old` stays until it expires. */
 export async function exchange(form: Record<string, string>, old?: string): Promise<Tokens> {
   const response = await send(PATH, { method: "POST", body: new URLSearchParams(form) });
-  const { token = old, refresh_token, expires_in = RETRY_SECONDS } = await response.json();
+  const { token = old, refresh_token, expires_in = RETRY_SECONDS }: Granted = await response.json();
   const renewAt = Date.now() + expires_in * 1000 * RENEW_AFTER;
-  return { token, refresh_token: refresh_token ?? form.refresh_token, renewAt };
+  return { token: token!, refresh_token: refresh_token ?? form.refresh_token, renewAt };
 }
 
 const random = (): string => base64url(crypto.getRandomValues(new Uint8Array(32)));

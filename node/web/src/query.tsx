@@ -14,7 +14,8 @@ import { Icon } from "./icon";
 import { focusActive } from "./list";
 import { toggleLive } from "./live";
 import { ALL, isLogQuery } from "./logql";
-import { askOwn, bounds, type Excerpt, offsetsOf } from "./node";
+import { askOwn, bounds, offsetsOf } from "./node";
+import type * as api from "./openapi";
 import { RangeButton } from "./range";
 import { go, live, place, problem, translation } from "./search";
 import { mayTry } from "./session";
@@ -184,7 +185,7 @@ async function complete(): Promise<void> {
   if (!/^\s*(\{|[\w\s]*\()/.test(query)) return completeWords(query.slice(0, head));
   const position = [...query.slice(0, head)].length;
   const params = { query, position, limit: ITEMS_MAX, ...bounds(rangeOf(place.value.span)) };
-  const reply = await askOwn<Excerpt & { typed: string; items: Item[] }>("complete", params, signal).catch(() => null);
+  const reply = await askOwn<api.Answers["GET complete"]>("complete", params, signal).catch(() => null);
   if (signal.aborted) return;
   if (!reply) return close();
   const { typed, items: found } = reply.data;

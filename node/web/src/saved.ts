@@ -2,18 +2,11 @@
 
 import { signal } from "@preact/signals";
 import { withParser, withStage } from "./logql";
+import type { Present } from "./narrow";
 import { getJson, tenant } from "./node";
+import type * as api from "./openapi";
 
-/** A part of the answer of `/logmesh/v1/fields`. */
-export interface SavedField {
-  id: string;
-  name: string;
-  selector: string;
-  expression: string;
-  author: string | null;
-  stages: string;
-  hidden_stages: string;
-}
+export type SavedField = Present<api.Answers["GET fields"][number], "stages" | "hidden_stages">;
 
 export const saved = signal<SavedField[]>([]);
 

@@ -23,6 +23,7 @@ import {
 } from "./node";
 import { isAboutOwnHost, isForwarder, members } from "./members";
 import { controllerOf } from "./metric";
+import type * as api from "./openapi";
 import { afterPaint } from "./paint";
 import { type Question, readQuestion, writeQuestion } from "./question";
 import { knowSaved } from "./saved";
@@ -357,7 +358,7 @@ async function explain(error: unknown): Promise<NodeError> {
   if (!(error instanceof NodeError)) return new NodeError(String(error), 0);
   const { query, words } = place.value;
   if (error.status !== 400 || !query || words) return error;
-  const reply = await askOwn<Diagnosis & { valid: boolean }>("check", { query }).catch(() => null);
+  const reply = await askOwn<Diagnosis & api.Answers["GET check"]>("check", { query }).catch(() => null);
   if (reply && !reply.data.valid) error.diagnosis = reply.data;
   return error;
 }
@@ -488,7 +489,7 @@ async function count(run: Run): Promise<void> {
   const timer = setTimeout(() => readVolume(run, step, drafting.signal).catch(() => undefined), VOLUME_DELAY);
   volume.value = [];
   const params = { query, ...bounds(range), step: step / 1000, interim: "true" };
-  await askCounts<{ levels: Record<string, number[]> }>("levels", params, signal, result => {
+  await askCounts<api.LevelCounts>("levels", params, signal, result => {
     if (result.progress > 0.2) clearTimeout(timer);
     // Interim bars stay until the count has caught up with them.
     if (bars.value?.run === begun && result.progress < bars.value.progress && previewed.value === begun) return;

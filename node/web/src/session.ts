@@ -3,19 +3,10 @@
 
 import { signal } from "@preact/signals";
 import { exchange, returnFromProvider, type Tokens } from "./oidc";
+import type * as api from "./openapi";
 import { hasStatus, HOME, send } from "./send";
 
-/** The answer of `/logmesh/v1/whoami`. */
-export interface Caller {
-  authenticated: boolean;
-  name: string;
-  /** None if the rights apply to all tenants. */
-  tenants: string[] | null;
-  rights: string[];
-  selector: string | null;
-  expires: string | null;
-  trace_url?: string;
-}
+export type Caller = api.Answers["GET whoami"];
 
 interface Session extends Partial<Tokens> {
   /** Why the last session ended. */

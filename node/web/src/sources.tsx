@@ -4,13 +4,13 @@ import type { VNode } from "preact";
 import { bytes, count, length, plural } from "./format";
 
 /** The field `collect` of `/logmesh/v1/status`. */
-export interface Collection {
+export type Collection = {
   sources: Source[];
   too_old: number;
   rejected: number;
   last_rejection: string | null;
   blocked: string | null;
-}
+};
 
 interface Source {
   name: string;

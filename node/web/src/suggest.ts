@@ -1,14 +1,10 @@
 // Completes words with the names and values of the fields that the page has seen.
 
 import type { Field } from "./fields";
+import type * as api from "./openapi";
 import { phrase } from "./words";
 
-export interface Item {
-  text: string;
-  kind: string;
-  /** The text that replaces the typed part. */
-  insert: string;
-}
+export type Item = api.Completion;
 
 const LEVELS = ["error", "warn", "info", "debug"];
 /** Longer values are not offered. */

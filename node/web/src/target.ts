@@ -1,22 +1,15 @@
 // Permanent addresses of lines. Nodes compute them, because a query can change the text and the labels of a line.
 
-import { isSame, type Labels, type Line } from "./lines";
+import { isSame, type Line } from "./lines";
 import { quote, withStage } from "./logql";
 import { askOwn } from "./node";
+import type * as api from "./openapi";
 
-interface Addressed {
-  address: string;
-  time: string;
-  stream: Labels;
-  /** Missing in the answers of older releases. */
-  metadata?: Labels;
-  line: string;
-}
+/** The answers of older releases have no `metadata`. */
+type Addressed = api.Line;
 
 /** A line as it is stored, with the selectors of ever more lines around it. */
-export interface Target extends Addressed {
-  circles: string[];
-}
+export type Target = api.Answers["GET line/{address}"];
 
 export const isLine = ({ time, stream, metadata, line: text }: Addressed, line: Line): boolean =>
   isSame({ ns: time, text, labels: stream, metadata: metadata ?? line.metadata }, line);
@@ -28,7 +21,7 @@ export const findTarget = async (address: string, signal?: AbortSignal): Promise
 export async function findAddress(line: Line, query: string): Promise<string> {
   // Many lines can have the same time.
   const narrow = withStage(query, `|= ${quote(/^.{0,200}/u.exec(line.text)![0])}`);
-  const { data } = await askOwn<{ lines: Addressed[] }>("addresses", { query: narrow, time: line.ns });
+  const { data } = await askOwn<api.Answers["GET addresses"]>("addresses", { query: narrow, time: line.ns });
   const found = data.lines.find(other => isLine(other, line));
   if (!found) throw new Error("The nodes no longer have this line");
   return found.address;

@@ -6,6 +6,7 @@ import { useState } from "preact/hooks";
 import { moment, visible } from "./format";
 import { isLogQuery } from "./logql";
 import { change, getJson } from "./node";
+import type * as api from "./openapi";
 import { Popover } from "./picker";
 import { SHOWS } from "./question";
 import { addressFor, go, type Place, place, placeOf } from "./search";
@@ -13,15 +14,7 @@ import { mayTry } from "./session";
 import { describe } from "./time";
 import { say } from "./toast";
 
-/** A part of the answer of `/logmesh/v1/views`. */
-interface View {
-  id: string;
-  name: string;
-  parameters: string;
-  selector: string | null;
-  author: string | null;
-  saved: string;
-}
+type View = api.Answers["GET views"][number];
 
 /** None until the node has answered. */
 const views = signal<View[] | null>(null);

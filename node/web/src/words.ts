@@ -2,6 +2,7 @@
 
 import { ALL, type Filter, isLogQuery, selector } from "./logql";
 import { askOwn, bounds } from "./node";
+import type * as api from "./openapi";
 import type { Range } from "./time";
 
 /** The text of a search. */
@@ -14,12 +15,7 @@ export interface Search {
   trace: string | null;
 }
 
-export interface Translation {
-  query: string;
-  /** Whether the words are LogQL themselves. */
-  is_logql: boolean;
-  notes: string[];
-}
+export type Translation = Pick<api.Answers["GET words"], "query" | "is_logql" | "notes">;
 
 export const translate = async ({ query, words }: Search, range: Range, signal: AbortSignal): Promise<Translation> =>
   (await askOwn<Translation>("words", { words, query, ...bounds(range) }, signal)).data;

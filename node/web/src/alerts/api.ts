@@ -2,7 +2,9 @@
 
 import type { Labels } from "../lines";
 import type { Matching } from "../matching";
+import type { Narrow } from "../narrow";
 import { askOwn, change, getJson, readReply, type Reply, request, tenant } from "../node";
+import type * as api from "../openapi";
 
 export type State = "firing" | "pending" | "inactive";
 
@@ -51,28 +53,11 @@ export interface Alert {
   value: string;
 }
 
-export interface Silence {
-  id: string;
-  matchers: string;
-  /** If it is set, the silence covers only the rules with the same one. */
-  selector?: string | null;
-  until: string;
-  comment: string;
-  author: string | null;
-}
-
-export interface Receiver {
-  name: string;
-  kind: string;
-  failing: boolean;
-  failures?: { node: string; reason: string }[];
-}
+export type Silence = api.Answers["GET alerts/silences"][number];
+export type Receiver = api.ReceiverState;
 
 /** The names of the receivers that get the alerts of a rule, and of those that get them only with certain labels. */
-export interface Reached {
-  certain: string[];
-  possible: string[];
-}
+export type Reached = api.Answers["POST alerts/delivery"][number];
 
 /** A group as it was written. It can have further fields, and so can its rules. */
 export interface GroupSpec {
@@ -91,35 +76,12 @@ export interface RuleSpec {
 }
 
 /** A change of the state of an alert. */
-export interface Change {
-  time: string;
-  namespace: string;
-  group: string;
-  rule: string;
-  state: State | "resolved";
-  labels: Labels;
-  annotations: Labels;
-  node: string;
-}
+export type Change = Narrow<api.Event, { state: State | "resolved" }>;
+type History = Narrow<api.Answers["GET alerts/history"], { events: Change[] }>;
 
 /** A time in which an alert would have fired. */
-export interface Period {
-  labels: Labels;
-  active_at: string;
-  fired_at: string;
-  resolved_at: string | null;
-  finding?: string | null;
-}
-
-export interface Trial {
-  start: string;
-  end: string;
-  /** The seconds between two evaluations of the rule, and between two of the trial. */
-  interval: number;
-  step: number;
-  rules: { periods: Period[]; truncated: boolean; error?: string | null }[];
-  completeness: { complete: boolean };
-}
+export type Period = api.Period;
+export type Trial = api.Answers["POST alerts/test"];
 
 /** Admins see the alerts about the mesh with those of the default tenant, whose silences cover them. */
 const withMesh = () => ({ mesh: !tenant.value || tenant.value === "default" ? "true" : undefined });
@@ -144,14 +106,10 @@ export async function readRules(signal: AbortSignal): Promise<Rule[]> {
 export const readSilences = (signal: AbortSignal): Promise<Silence[]> => getJson("logmesh/v1/alerts/silences", signal);
 
 export const readReceivers = async (signal: AbortSignal): Promise<Receiver[]> =>
-  (await getJson<{ receivers: Receiver[] }>("logmesh/v1/alerts/delivery", signal)).receivers;
+  (await getJson<api.Answers["GET alerts/delivery"]>("logmesh/v1/alerts/delivery", signal)).receivers;
 
 export const readHistory = (params: Record<string, string | number | undefined>, signal: AbortSignal) =>
-  askOwn<{ events: Change[]; completeness: { complete: boolean } }>(
-    "alerts/history",
-    { ...params, ...withMesh() },
-    signal,
-  );
+  askOwn<History>("alerts/history", { ...params, ...withMesh() }, signal);
 
 export const addSilence = (matchers: string, duration: string, comment: string): Promise<Response> =>
   request("logmesh/v1/alerts/silences", {}, post(JSON.stringify({ matchers, duration, comment }), "json"));

@@ -1,6 +1,8 @@
 // Dashboards as the nodes store them, and the requests for them. `deploy/manual/dashboards.md` describes the fields.
 
+import type { Narrow, Present } from "../narrow";
 import { ask, bounds, getJson, request } from "../node";
+import type * as api from "../openapi";
 import type { Question } from "../question";
 import type { Range } from "../time";
 import type { Box } from "./layout";
@@ -19,61 +21,22 @@ export const KINDS = {
 export type Kind = keyof typeof KINDS;
 
 /** A panel without its place on the grid. Its question applies only to a log query. */
-export interface Content extends Partial<Omit<Question, "show">> {
-  /** A newer node can send a kind that this page does not know. */
-  kind: Kind;
-  title?: string;
-  description?: string;
-  query?: string;
-  words?: string;
-  columns?: readonly string[];
-  legend?: string;
-  more?: { query: string; legend?: string }[];
-  format?: string;
-  suffix?: string;
-  reduce?: string;
-  quality?: Settings;
-}
+export type Content = Narrow<
+  Omit<api.Panel, keyof Box>,
+  Partial<Omit<Question, "show">> & {
+    /** A newer node can send a kind that this page does not know. */
+    kind: Kind;
+    columns?: readonly string[];
+    quality?: Settings;
+  }
+>;
 
-export type Panel = Content & Box;
+export type Panel = Content & Present<Pick<api.Panel, keyof Box>, keyof Box>;
+export type Variable = api.Variable;
+export type Dashboard = Narrow<api.Dashboard, { panels: Panel[] }>;
 
-export interface Variable {
-  name: string;
-  title?: string;
-  label?: string;
-  query?: string;
-  values?: string[];
-  multiple?: boolean;
-  default?: string[];
-  all?: string;
-}
-
-export interface Dashboard {
-  name: string;
-  description?: string;
-  since?: string;
-  refresh?: string;
-  shared?: boolean;
-  variables?: Variable[];
-  panels: Panel[];
-}
-
-/** A version of a dashboard. */
-export interface Saved {
-  id: string;
-  name: string;
-  version: string;
-  selector: string | null;
-  author: string | null;
-  saved: string;
-  change: string;
-  panels: number;
-  shared: boolean;
-  removed: boolean;
-  editable: boolean;
-  /** Lists and removals have none. */
-  dashboard?: Dashboard;
-}
+/** A version of a dashboard. Lists and removals have no `dashboard`. */
+export type Saved = Narrow<api.Answers["GET dashboards/{id}"], { dashboard?: Dashboard }>;
 
 /** The node's limit for the name of a dashboard. The page keeps titles as short. */
 export const NAME_MAX = 100;

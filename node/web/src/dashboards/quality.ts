@@ -1,41 +1,20 @@
 // Asks for the quality of a model. `deploy/manual/quality.md` describes the parameters.
 
+import type { Present } from "../narrow";
 import { askOwn, bounds } from "../node";
+import type * as api from "../openapi";
 import { parseLength, type Range } from "../time";
 import type { Asking } from "./answers";
 
 /** The parameters of the route, apart from the predictions and the range. */
 export type Settings = Record<string, string | number | boolean | undefined>;
 
-export interface Estimate {
-  value: number;
-  interval: [number, number] | null;
-  count: number;
-}
+export type Estimate = api.QualityEstimate;
+export type Row = api.QualityRow;
+export type Version = api.QualityVersion;
 
-export interface Row {
-  name: string;
-  /** The start of a step, in seconds. */
-  start: number | null;
-  predictions: number;
-  unlabelled_share: number;
-  metrics: Record<string, Estimate | undefined>;
-}
-
-export interface Version extends Row {
-  groups: Row[];
-  steps: Row[];
-  calibration: { scores: [number, number]; mean_score: number; positives: Estimate }[];
-}
-
-export interface Quality {
-  versions: Version[];
-  verdict: string;
-  summary: string;
-  notes: { text: string }[];
-  /** The length of a step in seconds. */
-  step: number;
-}
+/** The page always asks for steps. Their length and their starts are in seconds. */
+export type Quality = Present<api.Answers["GET quality"]["data"], "step">;
 
 /** The title of each metric that is shown, and whether it is a percentage. */
 export const METRICS: Record<string, [title: string, isRate?: true]> = {

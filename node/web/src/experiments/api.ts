@@ -3,71 +3,22 @@
 import { parseFields } from "../fields";
 import { askNewest } from "../lines";
 import { ALL } from "../logql";
+import type { Narrow } from "../narrow";
 import { bounds, readReply, type Reply, request } from "../node";
+import type * as api from "../openapi";
 import { rangeOf, type Span } from "../time";
 import { translate } from "../words";
 import { type Design, writeDesign } from "./design";
 
-export type Verdict = "pass" | "fail" | "not_enough_data";
-export type Interval = [low: number, high: number];
+export type Verdict = api.ExperimentVerdict;
+export type Interval = Difference["interval"];
 
-/** The answer of `/logmesh/v1/experiment`. */
-export interface Report {
-  verdict: Verdict;
-  summary: string;
-  method: string;
-  final?: boolean;
-  /** The time range. */
-  start?: string;
-  end?: string;
-  /** The LogQL that finds the exposures. */
-  exposure: string;
-  control: string | null;
-  units: number;
-  mixed_units: number;
-  split: { p_value: number | null; matches: boolean } | null;
-  outcomes: Measure[];
-  /** The control comes first. */
-  variants: Variant[];
-  groups: { name: string; variants: Variant[] }[];
-  notes: { kind: string; text: string }[];
-}
-
-export interface Measure {
-  query: string;
-  measure: "rate" | "sum" | "mean";
-  value: string | null;
-  better: "higher" | "lower";
-  tolerance: { relative?: number; absolute?: number } | null;
-}
-
-export interface Variant {
-  name: string;
-  units: number;
-  intended_share: number | null;
-  /** One for each outcome of the report. */
-  outcomes: Estimate[];
-}
-
-export interface Estimate {
-  units: number;
-  value: number | null;
-  difference: Difference | null;
-}
-
-export interface Difference {
-  value: number;
-  relative: number | null;
-  /** Valid for one look. */
-  interval: Interval | null;
-  /** Valid for any number of looks. It decides the finding. */
-  sequence: Interval | null;
-  /** The interval of a final test, which decides instead. */
-  final_interval?: Interval | null;
-  /** Whether a guardrail looks worse, which prevents a pass. */
-  shows_harm?: boolean;
-  finding: "better" | "worse" | "within_tolerance" | "undecided";
-}
+export type Report = Narrow<api.Answers["GET experiment"]["data"], { outcomes: Measure[] }>;
+export type Measure = Narrow<api.Outcome, { tolerance: Tolerance | null }>;
+type Tolerance = { relative: number; absolute?: never } | { absolute: number; relative?: never };
+export type Variant = api.Variant;
+export type Estimate = api.Estimate;
+export type Difference = api.Difference;
 
 export const evaluate = (design: Design, signal: AbortSignal): Promise<Reply<Report>> =>
   request("logmesh/v1/experiment", {}, { method: "POST", body: writeDesign(design), signal }).then(readReply<Report>);
