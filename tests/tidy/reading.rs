@@ -1,4 +1,4 @@
-//! Keeps every file that people or other programs write going through `logmesh_ingest::text`, which knows encodings, byte
+//! Keeps every file that people or other programs write going through `logmesh_text`, which knows encodings, byte
 //! order marks and line ends.
 
 use regex::Regex;
@@ -18,7 +18,7 @@ fn files_are_read_through_the_decoder() {
         let is_listed = READERS.iter().any(|(path, _)| name.starts_with(path));
         assert!(
             is_listed,
-            "node/{name} has `{}`; use read_file, read_all or Splitter of logmesh_ingest::text",
+            "node/{name} has `{}`; use read_file, read_all or Splitter of logmesh_text",
             line.trim()
         );
         readers.push(name);

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::Path;
 
-use logmesh_ingest::text::read_file;
+use logmesh_text::read_file;
 
 use crate::BucketError;
 

@@ -34,7 +34,6 @@ pub mod records;
 mod selector;
 pub mod syslog;
 pub mod table;
-pub mod text;
 pub mod timestamps;
 mod wire;
 
@@ -48,4 +47,5 @@ pub use entries::Arrival;
 pub use labels::{is_name as is_label_name, with_service_name};
 pub use level::LEVEL_SCAN_BYTES;
 pub use limits::{Limits, LimitsError};
+pub use logmesh_text as text;
 pub use order::{Order, Repeats};

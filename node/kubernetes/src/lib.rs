@@ -165,7 +165,7 @@ impl Api {
     }
 
     fn read(&self, name: &str) -> Result<String, ApiError> {
-        let text = logmesh_ingest::text::read_file(&self.account.join(name));
+        let text = logmesh_text::read_file(&self.account.join(name));
         text.map(|text| text.trim().to_owned()).map_err(|error| self.unusable(name, &error))
     }
 

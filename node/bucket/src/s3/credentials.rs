@@ -116,7 +116,7 @@ impl fmt::Debug for Source {
 
 /// Explains why a role has no keys. Without a `cause`, the failure is not that of a request.
 fn no_role(cause: Option<BucketError>, token_file: Option<&Path>) -> BucketError {
-    let cause = cause.unwrap_or_else(|| match token_file.map(|path| (path, logmesh_ingest::text::read_file(path))) {
+    let cause = cause.unwrap_or_else(|| match token_file.map(|path| (path, logmesh_text::read_file(path))) {
         Some((path, Err(error))) => BucketError::Denied(format!("cannot read the token {}: {error}", path.display())),
         Some(_) | None => BucketError::Unreachable("the answer has no keys".into()),
     });

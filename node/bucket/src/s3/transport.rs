@@ -71,7 +71,7 @@ fn client(uses_tls: bool, ca_file: Option<&Path>, uses_proxy: bool) -> Result<Cl
         Some(path) => {
             let invalid =
                 |why: &dyn std::fmt::Display| BucketError::Invalid(format!("cannot use {}: {why}", path.display()));
-            let text = logmesh_ingest::text::read_file(path).map_err(|error| invalid(&error))?;
+            let text = logmesh_text::read_file(path).map_err(|error| invalid(&error))?;
             let certificates = CertificateDer::pem_slice_iter(text.as_bytes());
             if roots.add_parsable_certificates(certificates.map_while(Result::ok)).0 == 0 {
                 return Err(invalid(&"it must be a PEM file with the line BEGIN CERTIFICATE"));

@@ -1,5 +1,5 @@
 //! Reads text as programs and editors write it: encodings, byte order marks, line ends, colours and JSON exports.
-//! Every file that people or other programs write passes through this module, as `tests/tidy/reading.rs` checks.
+//! Every file that people or other programs write passes through this crate, as `tests/tidy/reading.rs` checks.
 
 mod encoding;
 mod file;
@@ -12,8 +12,7 @@ use std::borrow::Cow;
 
 pub use encoding_rs::Encoding;
 
-pub use self::encoding::{describe_misencoded, is_text, parse_encoding, unfinished_bytes};
-pub(crate) use self::encoding::{guess, utf16_of};
+pub use self::encoding::{describe_misencoded, guess, is_text, parse_encoding, unfinished_bytes, utf16_of};
 pub use self::file::{FILE_BYTES_MAX, read_all, read_file, read_line};
 pub use self::split::{Line, Lines, Splitter};
 

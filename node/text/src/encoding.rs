@@ -36,7 +36,7 @@ pub fn is_text(head: &[u8]) -> bool {
 }
 
 /// Returns the byte order of text in UTF-16, from its mark or from the zero bytes of its ASCII characters.
-pub(crate) fn utf16_of(head: &[u8]) -> Option<&'static Encoding> {
+pub fn utf16_of(head: &[u8]) -> Option<&'static Encoding> {
     let text = &head[zeros(head) & !1..];
     if let Some((encoding, _)) = Encoding::for_bom(text) {
         return is_utf16(encoding).then_some(encoding);
@@ -81,7 +81,7 @@ pub(super) fn is_utf16(encoding: &'static Encoding) -> bool {
 /// Decodes UTF-8 or, if the bytes are not meant as UTF-8, Windows-1252, which includes Latin-1. Also returns whether they
 /// were not UTF-8. Each line is judged alone, because several programs can write to one file.
 #[inline]
-pub(crate) fn guess(bytes: &[u8]) -> (Cow<'_, str>, bool) {
+pub fn guess(bytes: &[u8]) -> (Cow<'_, str>, bool) {
     match std::str::from_utf8(bytes) {
         Ok(text) => (Cow::Borrowed(text), false),
         Err(_) if is_damaged_utf8(bytes) => (String::from_utf8_lossy(bytes), true),
