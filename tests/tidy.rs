@@ -408,7 +408,6 @@ const SPAWNS_TASKS: &[&str] = &[
     "alerts/src/notifier/sending.rs",
     "query/src/matching.rs",
     "query/src/tail.rs",
-    "query/src/tail/feed.rs",
     "query/src/workers.rs",
     "src/forwarding/link.rs",
     "src/http",

@@ -4,6 +4,9 @@
 
 pub mod catalog;
 mod losses;
+pub(crate) mod moves;
+pub(crate) mod outage;
+pub(crate) mod ranges;
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;

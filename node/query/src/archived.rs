@@ -4,9 +4,6 @@
 //! rounds of whole windows, in the direction of the query. So its memory is limited, and a log query ends when it has enough.
 
 mod inventory;
-mod moves;
-mod outage;
-mod ranges;
 mod round;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
@@ -24,11 +21,6 @@ use logmesh_runtime::clock::Clock;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::inventory::WindowObjects;
-pub(super) use self::moves::ArchiveMoves;
-use self::moves::NodeReads;
-pub(super) use self::outage::{LastFailure, Outage};
-use self::ranges::PATIENCE;
-pub(super) use self::ranges::RangeReader;
 use super::admit::Admitted;
 use super::coordinate::{Coordinator, ScanResults};
 use super::error::QueryError;
@@ -36,6 +28,8 @@ use super::tenants::Scope;
 use super::wire::{Outcome, Work};
 use crate::archive::Archive;
 use crate::archive::catalog::Traffic;
+use crate::archive::moves::NodeReads;
+use crate::archive::ranges::PATIENCE;
 
 /// A query whose nodes have scanned.
 pub(super) struct Rest<'a> {

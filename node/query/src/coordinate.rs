@@ -1,9 +1,7 @@
-//! Runs a query over the whole mesh: sends the requests that the protocol's [`Query`] decides on, and collects the
-//! results.
+//! Sends the surveys and scans of a coordinator to the nodes, and adds up their results.
 
 mod inventory;
-mod settling;
-mod steps;
+pub(super) mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,11 +11,10 @@ use logmesh_api::explain::{Explanation, NodeScan};
 use logmesh_gossip::Gossip;
 use logmesh_net::{Net, RequestError};
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::query::{Completeness, Effort, Peers, Query, ScanOrder, Split, Step};
+use logmesh_protocol::query::{Completeness, Effort, Peers, Query, Split};
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_runtime::shared_settings::SharedSettings;
@@ -25,21 +22,17 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use self::settling::Settling;
-use self::steps::{Accepted, Steps, Watch};
+use self::steps::{Accepted, Watch};
 use super::admit::{Admission, Admitted, NoMemory};
-use super::archived::Rest;
 use super::effort::{Gauge, decode_effort};
 use super::error::QueryError;
-use super::explain::{decode_report, for_client};
-use super::listing;
+use super::explain::decode_report;
 use super::local::Local;
-use super::older::note_older_readers;
 use super::pacing::{Moving, Pacer};
-use super::repeated::Sharing;
-use super::tenants::{Reading, Scope};
+use super::tenants::Reading;
+use super::unshared::Sharing;
 use super::wire::{
-    Answer, AnswerDecoder, AnswerError, ArchiveNote, Ask, Outcome, Scanned, Work, encode_ask, is_fault_of_node,
+    Answer, AnswerDecoder, AnswerError, ArchiveNote, Ask, Outcome, Scanned, encode_ask, is_fault_of_node,
 };
 use crate::locked_out::LockedOut;
 
@@ -106,90 +99,6 @@ pub(super) struct ScanResults {
 }
 
 impl Coordinator {
-    /// Runs `work` for `scope` on all nodes that have its data, and on the archive. Ends reading the archive after `time_max`.
-    pub(super) async fn run(
-        &self,
-        scope: &Scope,
-        work: Work,
-        admitted: Admitted,
-        time_max: Duration,
-    ) -> Result<ScanResults, QueryError> {
-        let deadline = tokio::time::Instant::now() + time_max;
-        let shared = scope.pacing.shared.clone().unwrap_or_default();
-        let steps = Steps { coordinator: self, scope, work: &work, admitted: &admitted, shared: &shared };
-        if let Some(only) = &scope.pacing.only {
-            let results = Box::pin(steps.scan_only(only)).await?;
-            return Ok(ScanResults { reading: scope.reading.clone(), admitted: Some(admitted), ..results });
-        }
-        let behind = self.await_archive(work.range()).await;
-        let locked_out = self.locked_out().await?;
-        let ((mut query, mut step), mut settling) = (self.begin(scope, &work).await?, Settling::new());
-        let (mut results, mut last_orders) = (ScanResults::default(), BTreeMap::new());
-        loop {
-            let began = Instant::now();
-            step = match step {
-                Step::Survey { nodes, except } => {
-                    let mut step = steps.survey(&mut query, nodes, except, &mut settling.tables).await;
-                    if let Step::Scan(_) = step
-                        && scope.pacing.skipped.is_empty()
-                        && let Some(pause) = settling.pause(&query, began.elapsed())
-                    {
-                        sleep(pause).await;
-                        (query, step) = self.begin(scope, &work).await?;
-                    }
-                    results.explanation.seconds.survey += began.elapsed().as_secs_f64();
-                    step
-                }
-                Step::Scan(orders) => {
-                    if scope.reading.sources.is_some() || scope.pacing.moving == Moving::Compares {
-                        last_orders = orders.clone();
-                    }
-                    let (scans, slow) = steps.race(&mut query, orders).await;
-                    shared.kept.lock().retain(|node| query.splits().contains_key(&node));
-                    results.explanation.seconds.scan += began.elapsed().as_secs_f64();
-                    results.add_all(&mut query, scans, scope.pacing.moving)?;
-                    results.avoid(&slow, self.local.archive.is_some().then_some(self.node));
-                    query.next_step()
-                }
-                Step::Restart => {
-                    results = ScanResults::default();
-                    admitted.release();
-                    shared.kept.lock().retain(|_| false);
-                    query.restart(self.peers().await?)
-                }
-                Step::Done(completeness) => {
-                    results.completeness = completeness;
-                    if let Some(readers) = results.readers.take() {
-                        let (work, admitted, remainder) = (&work, &admitted, query.take_remainder());
-                        let rest = Rest { scope, work, admitted, remainder, orders: &last_orders, readers, deadline };
-                        Box::pin(self.add_archive(rest, &mut results)).await?;
-                        results.explanation.seconds.scan += began.elapsed().as_secs_f64();
-                    }
-                    behind.into_iter().for_each(|missing| results.completeness.note_archive(missing));
-                    if results.is_cut {
-                        results.completeness.note_unsure(listing::CUT);
-                    }
-                    locked_out.note_in(&mut results.completeness);
-                    results.note_releases(&self.seen.borrow(), &work);
-                    results.note_sources(scope, work.range(), &query, last_orders);
-                    let explanation = for_client(results.explanation, scope, &work);
-                    return Ok(ScanResults { explanation, admitted: Some(admitted), ..results });
-                }
-            };
-        }
-    }
-
-    async fn begin(&self, scope: &Scope, work: &Work) -> Result<(Query, Step), QueryError> {
-        let (mut query, _) = Query::new(work.range(), self.settings.current().copies, self.peers().await?);
-        if scope.reading.is_gathered {
-            query.gather();
-        }
-        query.skip(&scope.pacing.skipped);
-        scope.reading.sources.iter().for_each(|sources| query.prefer(sources.lock().clone()));
-        let step = self.pacer.with(|speeds, now| query.relieve(scope.moves(work), speeds, now));
-        Ok((query, step))
-    }
-
     /// Returns the nodes that may accept records although the member table excuses them.
     pub async fn locked_out(&self) -> Result<LockedOut, QueryError> {
         let (own, seen) = (self.node, self.seen.borrow().clone());
@@ -203,7 +112,7 @@ impl Coordinator {
     }
 
     /// Returns what the state machine and gossip know of the other nodes.
-    async fn peers(&self) -> Result<Peers, QueryError> {
+    pub(super) async fn peers(&self) -> Result<Peers, QueryError> {
         let peers = self.mesh.ask(Peers::of).await;
         let mut peers = peers.ok_or(QueryError::Stopping)?;
         let seen = self.seen.borrow();
@@ -380,7 +289,7 @@ impl From<AnswerError> for Failure {
 
 impl ScanResults {
     /// Adds the results of all scans, and reports to `query` which nodes failed.
-    fn add_all(&mut self, query: &mut Query, mut scans: Accepted, moving: Moving) -> Result<(), QueryError> {
+    pub(super) fn add_all(&mut self, query: &mut Query, mut scans: Accepted, moving: Moving) -> Result<(), QueryError> {
         if moving == Moving::Compares {
             self.moved = query.new_splits();
             scans
@@ -406,39 +315,6 @@ impl ScanResults {
         Ok(())
     }
 
-    /// Names the slow nodes, and leaves the archive to the others. Without any, it is left to `own`, if that is slow.
-    fn avoid(&mut self, slow: &[NodeId], own: Option<NodeId>) {
-        self.explanation.slow.extend(slow.iter().map(NodeId::to_string));
-        if let Some(readers) = &mut self.readers {
-            let all = BTreeSet::from_iter(readers.drain(..).chain(own.filter(|own| slow.contains(own))));
-            let has_fast = all.iter().any(|node| !slow.contains(node));
-            readers.extend(all.into_iter().filter(|node| !has_fast || !slow.contains(node)));
-        }
-    }
-
-    /// Notes if the release of a node that has scanned may have missed lines.
-    fn note_releases(&mut self, seen: &Seen, work: &Work) {
-        let has_read = |node: NodeId| {
-            let node = node.to_string();
-            self.explanation.nodes.iter().any(|scan| scan.node == node)
-        };
-        note_older_readers(seen, work, has_read, &mut self.completeness);
-    }
-
-    /// Notes which nodes have read which batches, so that further scans can do the same.
-    fn note_sources(&mut self, scope: &Scope, range: TimeRange, query: &Query, orders: BTreeMap<NodeId, ScanOrder>) {
-        self.reading = scope.reading.clone();
-        if !self.moved.is_empty() {
-            self.reading.sources.get_or_insert_default();
-        }
-        if let Some(sources) = &self.reading.sources {
-            sources.lock().add(range, orders, query.splits(), scope.pacing.moving == Moving::Compares);
-        }
-        if self.reading.has_moved() {
-            self.completeness.note_unsure(MOVED);
-        }
-    }
-
     /// Adds the result of one scan. Returns the batches that the node could not read.
     pub(super) fn add(&mut self, Parts { parts, scan, streams, is_cut, note: _ }: Parts) -> Vec<(SegmentId, SeqSet)> {
         self.explanation.add_node(scan);
@@ -456,6 +332,3 @@ impl ScanResults {
         unreadable
     }
 }
-
-const MOVED: &str =
-    "records moved between nodes during the query, so entries that were sent twice may be miscounted; query again";

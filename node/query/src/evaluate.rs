@@ -1,5 +1,7 @@
 //! Evaluates LogQL, for the whole time range at once or slice by slice.
 
+mod quantiles;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -190,7 +192,7 @@ pub(super) fn streams_of(result: QueryResult) -> Vec<Stream> {
 }
 
 /// Plans a query within the limits of its tenants.
-pub(super) fn limited_plan(readers: &Readers, expr: &Expr, params: &QueryParams) -> Result<Plan, QueryError> {
+fn limited_plan(readers: &Readers, expr: &Expr, params: &QueryParams) -> Result<Plan, QueryError> {
     plan_within(readers, expr, &QueryParams { series_max: readers.count_max(Limit::Series), ..*params })
 }
 
@@ -206,7 +208,7 @@ pub(super) fn plan_within(readers: &Readers, expr: &Expr, params: &QueryParams) 
 }
 
 /// Returns the error of a failed merge. Names the limit if the tenant's maximum of series is the cause.
-pub(super) fn failure(readers: &Readers, error: &EvalError) -> QueryError {
+fn failure(readers: &Readers, error: &EvalError) -> QueryError {
     if let EvalError::SeriesMax(reached) = error
         && let Err(exceeded) = readers.check(Limit::Series, u64::from(*reached) + 1, error)
     {

@@ -1,21 +1,18 @@
 //! Runs an experiment over the whole mesh.
 
 mod earlier;
-mod tally;
 
 use std::collections::BTreeMap;
 
-use logmesh_experiment::{Design, EventList, Measure, Names, Report, SHARDS, Units};
+use logmesh_experiment::{Design, EventList, Names, Report, SHARDS, Units};
 use logmesh_logql::{Budget, FieldScan};
 use logmesh_protocol::time::TimeRange;
-use serde::{Deserialize, Serialize};
 
-pub(super) use self::tally::Tally;
 use super::error::QueryError;
-use super::join::{Join, Method};
+use super::join::Join;
 use super::service::{Evaluated, QueryService};
 use super::tenants::Scope;
-use super::wire::{Outcome, Work};
+use super::wire::{Method, Outcome, Piece, Tally, UnitScan, Work};
 
 /// An experiment, and where to find its lines.
 pub struct Experiment {
@@ -29,59 +26,11 @@ pub struct Experiment {
     pub has_groups: bool,
 }
 
-/// A request for one pass.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct UnitScan {
-    pub(super) range: TimeRange,
-    /// See [`Experiment::sources`].
-    pub(super) sources: Vec<FieldScan>,
-    /// The measure of each outcome.
-    pub(super) measures: Vec<Measure>,
-    /// Random, so that clients cannot choose units with equal hashes.
-    pub(super) seed: u64,
-    /// The first shard of the pass.
-    pub(super) first: usize,
-    pub(super) method: Method,
-    /// Maximum memory for the shards.
-    pub(super) bytes_max: u64,
-    /// The memory of the node that scans.
-    #[serde(skip)]
-    pub(super) budget: Budget,
-}
-
 /// The passes of an experiment so far.
 struct Passes {
     scan: UnitScan,
     names: Names,
     tally: Tally,
-}
-
-/// A part of the result of a scan.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Piece {
-    /// The first piece of each scan.
-    Head {
-        /// The first shard that the scan has left out.
-        end: usize,
-        /// The variants and groups to which its events refer.
-        names: [Vec<String>; 2],
-        /// Its units, if it has joined them.
-        tally: Tally,
-    },
-    /// Events of the scan.
-    Events(EventList),
-}
-
-impl Piece {
-    /// Returns the approximate size in memory.
-    pub(super) fn size_bytes(&self) -> usize {
-        match self {
-            Self::Head { names, tally, .. } => {
-                names.iter().flatten().map(String::len).sum::<usize>() + tally.size_bytes()
-            }
-            Self::Events(list) => list.size_bytes(),
-        }
-    }
 }
 
 impl QueryService {

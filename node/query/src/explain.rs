@@ -2,23 +2,9 @@
 
 use logmesh_api::explain::{ArchiveTraffic, CacheUse, DiskTraffic, Explanation, ScanReport, ScanStages, SkippedBlocks};
 use logmesh_store::ScanDetails;
-use serde::{Deserialize, Serialize};
 
 use super::tenants::Scope;
-use super::wire::Work;
-
-/// Everything that a node tells the coordinator about a scan, apart from the result.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Report {
-    /// The part that clients get.
-    #[serde(flatten)]
-    pub(super) scan: ScanReport,
-    /// The hashes of the streams that a metric query has read, if they are few.
-    pub(super) streams: Option<Vec<u64>>,
-    /// Whether a listing lacks items.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_cut: bool,
-}
+use super::wire::{Report, Work};
 
 /// Returns the report of a node whose scans had these details.
 pub(super) fn report_of(details: ScanDetails) -> ScanReport {
@@ -47,11 +33,6 @@ pub(super) fn report_of(details: ScanDetails) -> ScanReport {
             read: total.saturating_sub(planning + skipping).as_secs_f64(),
         },
     }
-}
-
-/// Encodes a report for the coordinator. It is JSON, so that a release can add fields without a new message version.
-pub(super) fn encode_report(report: &Report) -> String {
-    serde_json::to_string(report).expect("a report has only numbers and texts")
 }
 
 /// Decodes the report of another node. Returns `None` if it is invalid or too large.

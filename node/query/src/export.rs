@@ -1,73 +1,19 @@
 //! Exports. The client lists the batches of each hour, and then asks for their rows in pages. Nodes keep nothing between
 //! pages. They return an entry as often as they have it, and the client sorts the rows and removes equal ones.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use logmesh_api::export::{Batches, Deletions, Hour, Hours, PageHead, Portion, range_of_hour};
-use logmesh_export::Kind;
 use logmesh_logql::{Expr, LogExpr, Part, QueryParams, plan};
-use logmesh_protocol::segment::{SegmentId, Window};
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::TimeRange;
-use serde::{Deserialize, Serialize};
 
 use super::error::QueryError;
 use super::service::{Evaluated, QueryService};
 use super::tenants::Scope;
-use super::wire::{Outcome, Work};
-
-/// A scan for an export.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ExportQuery {
-    /// The log query and its range.
-    pub(super) part: Part,
-    /// The one tenant of the scope that the scan reads.
-    pub(super) tenant: String,
-    /// `None` lists the hours.
-    pub(super) page: Option<PageQuery>,
-}
-
-/// A request for rows.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct PageQuery {
-    /// The batches to read.
-    pub batches: BTreeMap<SegmentId, SeqSet>,
-    /// How far earlier pages have read them (see [`logmesh_store::Unread`]).
-    pub marks: BTreeMap<u64, u32>,
-    /// The seed of the hashes by which the client recognises equal entries.
-    pub seed: u64,
-    /// The fields that the rows have.
-    pub values: Values,
-}
-
-/// The fields that rows have.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Values {
-    /// These fields have columns, after the standard ones. `stripes` says whether the client takes rows in stripes.
-    #[expect(missing_docs, reason = "the variant explains its fields")]
-    Columns { fields: Vec<(String, Kind)>, stripes: bool },
-    /// All fields are attributes. Returns the first rows of each stream, and then one in this many.
-    Sample(u32),
-    /// Like `Columns`, but some fields are [keys](logmesh_export::is_key). Older nodes refuse this instead of leaving them empty.
-    #[expect(missing_docs, reason = "the variant explains its fields")]
-    Keys { fields: Vec<(String, Kind)>, stripes: bool },
-}
-
-/// The result of an [`ExportQuery`] on one node.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Exported {
-    /// The batches and their estimated size. A page lists the requested ones that the node has.
-    pub(super) portions: Vec<(SegmentId, SeqSet, u64)>,
-    /// The ids of the deletions that overlap with each hour.
-    pub(super) deletions: BTreeMap<Window, BTreeSet<String>>,
-    /// The first hour that a list leaves out.
-    pub(super) next: Option<Window>,
-    /// The batches and the marks that are left for the next page. In a list, the portions that only other tenants have.
-    pub(super) unread: (BTreeMap<SegmentId, SeqSet>, BTreeMap<u64, u32>),
-    pub(super) rows: Bytes,
-}
+use super::wire::{ExportQuery, Exported, Outcome, PageQuery, Work};
 
 impl QueryService {
     /// Lists the batches of the hours that `range` touches, or of the first ones. Only `with_others` lists those after the
@@ -171,13 +117,5 @@ impl PageQuery {
     pub fn parse_marks(text: &str) -> Option<BTreeMap<u64, u32>> {
         let parse = |(mark, rows)| Some((u64::from_str_radix(mark, 16).ok()?, u32::from_str_radix(rows, 16).ok()?));
         text.split_terminator(',').map(|pair| pair.split_once(':').and_then(parse)).collect()
-    }
-}
-
-impl Exported {
-    /// Returns the approximate size in memory.
-    pub(super) fn size_bytes(&self) -> usize {
-        let ids = self.deletions.values().flatten().map(|id| size_of_val(id) + id.len());
-        self.rows.len() + size_of_val(&self.portions[..]) + ids.sum::<usize>()
     }
 }

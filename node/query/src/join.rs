@@ -7,14 +7,13 @@ use logmesh_experiment::SHARDS;
 use logmesh_logql::{Expr, LogExpr, parse_request};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::TimeRange;
-use serde::{Deserialize, Serialize};
 
 use super::completeness::combine;
 use super::error::QueryError;
 use super::passes::SENT_BYTES_MAX;
 use super::service::{Evaluated, QueryService};
 use super::tenants::Scope;
-use super::wire::{Outcome, Work};
+use super::wire::{Method, Outcome, Work};
 use super::words::WordSearch;
 
 /// The state of a join on its coordinator.
@@ -25,17 +24,6 @@ pub(super) trait Join: Send + 'static {
     /// Adds the results of a pass, and returns the first shard that remains. Adds nothing and returns `None` if the method
     /// was not exact.
     fn add(&mut self, method: Method, outcomes: Vec<Outcome>) -> Result<Option<usize>, QueryError>;
-}
-
-/// How a scan returns its lines. Each method costs more than the one before, and is used if that one is not exact.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Method {
-    /// As a tally. Exact if there is no other scan.
-    Join,
-    /// As events that identify their streams. Exact if no two are equal.
-    List,
-    /// As events that identify their entries, for which the store must rebuild the lines.
-    ListExactly,
 }
 
 impl QueryService {

@@ -22,17 +22,18 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
 use tracing::warn;
 
 use super::admit::{Admitted, NoMemory};
-use super::archived::{Outage, RangeReader};
 use super::cache::{Cache, Context};
+use super::compared::SavedChecks;
 use super::error::message_of;
+use super::feed::Feed;
 use super::mask::Deleted;
-use super::repeated::SavedChecks;
-use super::tail::Feed;
 use super::tenants::Scope;
 use super::turns::Turns;
 use super::wire::{Answer, ArchiveNote, ArchiveScan, Ask, PANICKED, Scan, Scanned, Work};
 use super::workers;
 use crate::archive::Archive;
+use crate::archive::outage::Outage;
+use crate::archive::ranges::RangeReader;
 
 /// Answers the requests of all coordinators, including the one on this node.
 #[derive(Clone)]

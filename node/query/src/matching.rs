@@ -1,6 +1,6 @@
 //! Finds out whether the selectors and fields of a saved query have matched a line lately, and remembers the answers.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,8 +10,7 @@ use logmesh_api::wording::human_duration;
 use logmesh_logql::{LogExpr, QueryParams, Stage, parse_request};
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::clock::Clock;
-use parking_lot::Mutex;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use super::completeness::require_complete;
@@ -29,13 +28,6 @@ pub struct Watched {
     pub query: String,
     /// Whether a line must also have passed all its filters and have the labels of its `by`, as for an alert about silence.
     pub is_whole: bool,
-}
-
-/// The latest answers, each with the time from which it is outdated.
-pub(super) struct Answers {
-    known: Mutex<HashMap<blake3::Hash, (Matching, Instant)>>,
-    /// Lets one task check the queries of lists.
-    turn: Arc<Semaphore>,
 }
 
 impl QueryService {
@@ -137,28 +129,6 @@ impl QueryService {
     }
 }
 
-impl Default for Answers {
-    fn default() -> Self {
-        Self { known: Mutex::default(), turn: Arc::new(Semaphore::new(1)) }
-    }
-}
-
-impl Answers {
-    /// Returns the answer, unless it has been outdated for longer than `grace`.
-    fn recent(&self, key: &blake3::Hash, grace: Duration) -> Option<Matching> {
-        let (matching, due) = self.known.lock().get(key).cloned()?;
-        (Instant::now() < due + grace).then_some(matching)
-    }
-
-    fn keep(&self, key: blake3::Hash, matching: Matching, pause: Duration) {
-        let mut known = self.known.lock();
-        if known.len() >= ANSWERS_MAX {
-            known.clear();
-        }
-        known.insert(key, (matching, Instant::now() + pause));
-    }
-}
-
 fn unknown(reason: &str) -> (MatchState, String) {
     (MatchState::Unknown, format!("it is unknown whether the query has matched a line lately: {reason}"))
 }
@@ -184,7 +154,5 @@ const PAUSE: Duration = Duration::from_secs(5);
 const COST_FACTOR: u32 = 20;
 /// The time for which a list shows an outdated answer while the next one is on its way.
 const GRACE: Duration = Duration::from_mins(10);
-/// Maximum answers that a node remembers. At the limit, it forgets all.
-const ANSWERS_MAX: usize = 16 << 10;
 /// Maximum length of a message, which quotes the query.
 const MESSAGE_CHARACTERS_MAX: usize = 300;

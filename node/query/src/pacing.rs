@@ -4,14 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::query::{KeptSurveys, Moves, Speeds, Split};
+use logmesh_protocol::query::{KeptSurveys, Speeds, Split};
 use logmesh_protocol::time::Instant;
 use logmesh_runtime::clock::Clock;
 use parking_lot::Mutex;
 
 use super::admit::Admitted;
-use super::tenants::Scope;
-use super::wire::Work;
 
 /// How fast the nodes are, and the budget for extra scans.
 pub struct Pacer {
@@ -19,7 +17,7 @@ pub struct Pacer {
     speeds: Mutex<Speeds>,
 }
 
-/// How the scans of a [`Scope`] treat slow nodes.
+/// How the scans of a [`Scope`](crate::Scope) treat slow nodes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pacing {
     pub(super) moving: Moving,
@@ -87,29 +85,5 @@ impl Pacer {
 
     pub(super) fn with<T>(&self, decide: impl FnOnce(&mut Speeds, Instant) -> T) -> T {
         decide(&mut self.speeds.lock(), self.now())
-    }
-}
-
-impl Scope {
-    /// Returns the scope for the scans of a query that begins now.
-    pub(super) fn keeping(&self, surveys: KeptSurveys) -> Self {
-        let shared = Some(Arc::new(Shared { kept: Mutex::new(surveys), ..Shared::default() }));
-        Self { pacing: Pacing { shared, ..self.pacing.clone() }, ..self.clone() }
-    }
-
-    pub(super) fn moving(&self, moving: Moving) -> Self {
-        Self { pacing: Pacing { moving, ..self.pacing.clone() }, ..self.clone() }
-    }
-
-    /// Returns how the next scans may move.
-    pub(super) fn moves(&self, work: &Work) -> Moves {
-        let (moving, sources) = (self.pacing.moving, self.reading.sources.as_ref());
-        let merges_equal_entries =
-            matches!(work, Work::Streams { .. } | Work::Export(_) | Work::Experiment(_) | Work::Quality(_))
-                || matches!(work, Work::Part(part) if !part.is_metric());
-        Moves {
-            allows_new: moving != Moving::Forbidden || sources.is_none_or(|sources| sources.lock().is_empty()),
-            divides_windows: merges_equal_entries || sources.is_some() || moving == Moving::Compares,
-        }
     }
 }

@@ -9,55 +9,12 @@ use logmesh_logql::{
     Budget, ERROR, ERROR_DETAILS, Extraction, FieldScan, LabelPick, LogExpr, Stage, class_spelling, label_of,
 };
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use serde::{Deserialize, Serialize};
 
 use super::error::QueryError;
-use super::join::{Join, Method};
+use super::join::Join;
 use super::service::{Evaluated, QueryService};
 use super::tenants::Scope;
-use super::wire::{Outcome, Work};
-
-/// A request for one pass.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct CaseScan {
-    /// The times of the outcomes, which include those of the predictions.
-    pub(super) range: TimeRange,
-    /// The scan for the id, version, group, class or list, and unit of predictions, and that for the id, and the class or item
-    /// of outcomes. The sample of each is its number.
-    pub(super) sources: [FieldScan<KEYS>; 2],
-    pub(super) plan: Plan,
-    /// The names that are known so far.
-    pub(super) names: [Vec<String>; 3],
-    /// The first shard of the pass.
-    pub(super) first: usize,
-    /// Whether to return a tally instead of lists.
-    pub(super) joins: bool,
-    /// Maximum memory for the shards.
-    pub(super) bytes_max: u64,
-    /// The memory of the node that scans.
-    #[serde(skip)]
-    pub(super) budget: Budget,
-}
-
-/// A part of the result of a scan.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum CasePiece {
-    /// The first piece of each scan.
-    Head(Box<Head>),
-    /// Lines of the scan, unless it has joined them.
-    Lines(CaseList),
-}
-
-/// The summary of a scan.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Head {
-    /// The first shard that the scan has left out.
-    pub(super) end: usize,
-    /// The names to which the scan refers. They begin with those of the request.
-    pub(super) names: [Vec<String>; 3],
-    pub(super) read: Read,
-    pub(super) tally: Tally,
-}
+use super::wire::{CasePiece, CaseScan, KEYS, Method, Outcome, Work};
 
 /// The passes so far.
 struct Passes {
@@ -65,16 +22,6 @@ struct Passes {
     names: CaseNames,
     read: Read,
     tally: Tally,
-}
-
-impl CasePiece {
-    /// Returns the approximate size in memory.
-    pub(super) fn size_bytes(&self) -> usize {
-        match self {
-            Self::Head(head) => head.names.iter().flatten().map(String::len).sum::<usize>() + head.tally.size_bytes(),
-            Self::Lines(list) => list.size_bytes(),
-        }
-    }
 }
 
 impl QueryService {
@@ -177,8 +124,6 @@ fn sources(
     ])
 }
 
-/// Number of keys of a prediction.
-pub(super) const KEYS: usize = 5;
 /// The label that gets the array of a ranking.
 const ARRAY: &str = "logmesh_ranking";
 /// Maximum time by which an outcome can precede the range of the predictions, as it does if clocks differ.

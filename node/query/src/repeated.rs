@@ -3,21 +3,12 @@
 //! Nodes compare footprints (`compare.rs`). While the mesh has a node of 393e3fe, they compare slots of time (`search.rs`), and
 //! with older ones the results of LogQL (`old.rs`). A background job does most of the comparison in advance (`checker.rs`).
 
-mod checked;
 mod checker;
 mod checking;
-mod checks;
 mod compare;
-mod comparison;
-mod comparisons;
-mod footprints;
-mod messages;
 mod moved;
 mod old;
 mod search;
-mod slots;
-mod spans;
-mod unshared;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -32,26 +23,15 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::announce::FOOTPRINTS;
 use tracing::debug;
 
-pub use self::checks::clean_cross_checks;
-pub(super) use self::checks::{SavedChecks, SentCheck};
-pub(super) use self::comparison::common_nanos;
-pub(super) use self::comparisons::Comparisons;
-pub(super) use self::footprints::Footprints;
-pub(super) use self::messages::{
-    Batches, CheckAnswer, CheckQuery, CheckStep, FOOTPRINTS_MAX, NewsQuery, SegmentKey, Stage, Surveyed, SuspectQuery,
-};
 use self::moved::compare_parts;
-pub(super) use self::search::KnownSlots;
 use self::search::Search;
-pub(super) use self::slots::{HASHES_MAX, Slot, SlotQuery, Slots, Wanted};
-use self::spans::Shared;
-pub(super) use self::spans::{SPANS_MAX, Span};
-pub(super) use self::unshared::{ReadStreams, Sharing, Unshared};
+use super::compared::{Searched, Shared};
 use super::coordinate::ScanResults;
 use super::error::QueryError;
 use super::pacing::Moving;
 use super::service::QueryService;
 use super::tenants::{Reading, Scope};
+use super::unshared::{Sharing, Unshared};
 use super::wire::{Listing, Outcome, Work};
 
 impl QueryService {
@@ -175,16 +155,6 @@ struct Found {
     explanation: Explanation,
 }
 
-/// How far a search has come. Later values are worse.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Searched {
-    All,
-    /// Some entries were not compared.
-    TooManyEntries,
-    /// Some entries are known to be counted twice.
-    TooManyRepeated,
-}
-
 impl Found {
     fn warn(&self, sharing: &Sharing, said: &mut Completeness) {
         match self.searched {
@@ -260,14 +230,14 @@ fn shared_streams(results: ScanResults) -> Vec<u64> {
     shared.into_iter().collect()
 }
 
-/// Returns whether all live nodes can decode a [`NewsQuery`].
+/// Returns whether all live nodes can decode a [`NewsQuery`](crate::compared::NewsQuery).
 fn compares_footprints(service: &QueryService) -> bool {
     let seen = service.coordinator.seen.borrow();
     let has_fact = |node| seen.facts.get(node).is_some_and(|facts| facts.contains_key(FOOTPRINTS));
     seen.view.peers.iter().all(|(node, peer)| !peer.live || seen.version_with(*node).is_none() || has_fact(node))
 }
 
-/// Returns whether a live node cannot decode a [`SlotQuery`].
+/// Returns whether a live node cannot decode a [`SlotQuery`](crate::compared::SlotQuery).
 fn has_old_nodes(service: &QueryService) -> bool {
     super::older::has_node_before(&service.coordinator.seen.borrow(), 6)
 }

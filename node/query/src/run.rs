@@ -31,13 +31,13 @@ use logmesh_store::{Hiding, ScanDetails, ScanOutcome, ScanRequest, Store, Stream
 use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 
-use super::explain::{Report, report_of};
+use super::explain::report_of;
 use super::listing::{Choice, Listed};
 use super::mask::{Masks, visible};
-use super::repeated::ReadStreams;
 use super::tenants::{Scope, Tagger};
+use super::unshared::ReadStreams;
 use super::volume::{VolumeMerge, VolumeQuery};
-use super::wire::{Listing, Outcome, PatternsQuery, Scanned, Work, unreadable};
+use super::wire::{Listing, Outcome, PatternsQuery, Report, Scanned, Work, unreadable};
 
 /// Runs `work` for `scope` over the selected batches, without the records that `masks` hide. Fails soon after
 /// `cancelled` is raised, or when it has scanned more than `readers` may.

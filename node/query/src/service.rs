@@ -16,14 +16,15 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::admit::Admitted;
+use super::compared::{Comparisons, KnownSlots};
 use super::completeness::{combine, name_missing};
 use super::coordinate::{Coordinator, ScanResults};
 use super::error::QueryError;
 use super::horizon::Horizon;
 use super::local::CancelOnDrop;
-use super::matching::Answers;
-use super::repeated::{Comparisons, KnownSlots, Unshared};
+use super::matched::Answers;
 use super::tenants::Scope;
+use super::unshared::Unshared;
 use super::wire::{Outcome, Work};
 use super::workers;
 

@@ -6,7 +6,6 @@
 //! coordinator also follows nodes that join later, and retries nodes that it has lost while gossip reports them as
 //! live. It reports the nodes that it cannot follow, because their records are missing from the tail.
 
-mod feed;
 mod origin;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use logmesh_logql::{Part, Partial};
+use logmesh_logql::Partial;
 use logmesh_net::{Net, ReplySender};
 use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::id::NodeId;
@@ -31,22 +30,10 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
-pub use feed::FOLLOWERS_MAX;
-pub use feed::Feed;
-
 use super::coordinate::Coordinator;
 use super::local::Local;
 use super::older::note_older_readers;
-use super::wire::{Ask, Work, encode_ask};
-
-/// A request for the matching records that a node accepts from now on.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Follow {
-    /// The tenant.
-    pub tenant: String,
-    /// The log query.
-    pub part: Part,
-}
+use super::wire::{Ask, Follow, Work, encode_ask};
 
 /// Records of one node. The first update of a node is empty and confirms that the node sends all records from then on.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

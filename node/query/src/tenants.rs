@@ -7,14 +7,16 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use logmesh_logql::Budget;
-use logmesh_protocol::query::Sources;
+use logmesh_protocol::query::{KeptSurveys, Moves, Sources};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::selection::Required;
 use parking_lot::Mutex;
 
-use super::archived::{ArchiveMoves, LastFailure};
-use super::pacing::Pacing;
+use super::archive::moves::ArchiveMoves;
+use super::archive::outage::LastFailure;
+use super::pacing::{Moving, Pacing, Shared};
+use super::wire::Work;
 
 /// The streams that a query may read.
 #[derive(Clone, Debug)]
@@ -87,6 +89,28 @@ impl Scope {
     /// a hidden stream contains a word.
     pub(crate) fn shows_cost(&self) -> bool {
         self.selector.is_none()
+    }
+
+    /// Returns the scope for the scans of a query that begins now.
+    pub(super) fn keeping(&self, surveys: KeptSurveys) -> Self {
+        let shared = Some(Arc::new(Shared { kept: Mutex::new(surveys), ..Shared::default() }));
+        Self { pacing: Pacing { shared, ..self.pacing.clone() }, ..self.clone() }
+    }
+
+    pub(super) fn moving(&self, moving: Moving) -> Self {
+        Self { pacing: Pacing { moving, ..self.pacing.clone() }, ..self.clone() }
+    }
+
+    /// Returns how the next scans may move.
+    pub(super) fn moves(&self, work: &Work) -> Moves {
+        let (moving, sources) = (self.pacing.moving, self.reading.sources.as_ref());
+        let merges_equal_entries =
+            matches!(work, Work::Streams { .. } | Work::Export(_) | Work::Experiment(_) | Work::Quality(_))
+                || matches!(work, Work::Part(part) if !part.is_metric());
+        Moves {
+            allows_new: moving != Moving::Forbidden || sources.is_none_or(|sources| sources.lock().is_empty()),
+            divides_windows: merges_equal_entries || sources.is_some() || moving == Moving::Compares,
+        }
     }
 }
 

@@ -2,13 +2,17 @@
 //!
 //! A request uses the newest message version that both nodes support, and its answer uses the same version.
 
+mod export;
 mod frames;
+mod join;
+mod tally;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use logmesh_analysis::compare::{Comparison, Samples};
 use logmesh_analysis::miner::{LevelPart, PatternPart};
+use logmesh_api::explain::ScanReport;
 use logmesh_logql::{Part, Partial, Pass};
 use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::id::NodeId;
@@ -22,19 +26,17 @@ use logmesh_protocol::version::Versions;
 use logmesh_store::{Located, ReadError};
 use serde::{Deserialize, Serialize};
 
-use super::experiment::{Piece, UnitScan};
-use super::explain::Report;
-use super::export::{ExportQuery, Exported};
-use super::quality::{CasePiece, CaseScan};
-use super::repeated::{
+use super::compared::{
     CheckAnswer, CheckQuery, NewsQuery, SavedChecks, SentCheck, Slot, SlotQuery, Span, Surveyed, SuspectQuery,
 };
-use super::tail::Follow;
 use super::volume::{VolumeQuery, VolumeSeries};
 use crate::archive::catalog::Fault;
-pub use frames::encode_answer;
-pub use frames::progress;
+pub(crate) use export::{ExportQuery, Exported};
+pub use export::{PageQuery, Values};
 pub(crate) use frames::{AnswerDecoder, AnswerError};
+pub use frames::{encode_answer, progress};
+pub(crate) use join::{CasePiece, CaseScan, Head, KEYS, Method, Piece, UnitScan};
+pub(crate) use tally::Tally;
 
 /// A request of a coordinator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -109,6 +111,15 @@ pub struct Scan {
     pub(crate) own: Option<OwnScan>,
     /// Batches of segments that other nodes wrote.
     pub(crate) assigned: Vec<(SegmentId, SeqSet)>,
+}
+
+/// A request for the matching records that a node accepts from now on.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Follow {
+    /// The tenant.
+    pub tenant: String,
+    /// The log query.
+    pub part: Part,
 }
 
 /// What a scan computes from its rows.
@@ -290,6 +301,19 @@ pub struct Scanned {
     /// It is sent as [`Answer::Archive`].
     #[serde(skip)]
     pub(crate) note: Option<ArchiveNote>,
+}
+
+/// Everything that a node tells the coordinator about a scan, apart from the result.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Report {
+    /// The part that clients get.
+    #[serde(flatten)]
+    pub(super) scan: ScanReport,
+    /// The hashes of the streams that a metric query has read, if they are few.
+    pub(super) streams: Option<Vec<u64>>,
+    /// Whether a listing lacks items.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_cut: bool,
 }
 
 /// What a scan has computed.

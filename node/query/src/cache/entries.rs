@@ -9,7 +9,7 @@ use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
 use super::{Batches, Selected};
-use crate::repeated::common_nanos;
+use crate::compared::common_nanos;
 
 /// A hash of the tenants, the selector of the token, and what the query computes from a record.
 pub(super) type Key = [u8; 32];

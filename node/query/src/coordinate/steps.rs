@@ -26,16 +26,16 @@ use crate::wire::{Answer, ArchiveNote, Ask, Scan, Work};
 
 /// The scans of a query for one kind of work.
 #[derive(Clone, Copy)]
-pub(super) struct Steps<'a> {
-    pub(super) coordinator: &'a Coordinator,
-    pub(super) scope: &'a Scope,
-    pub(super) work: &'a Work,
-    pub(super) admitted: &'a Admitted,
-    pub(super) shared: &'a Shared,
+pub(crate) struct Steps<'a> {
+    pub(crate) coordinator: &'a Coordinator,
+    pub(crate) scope: &'a Scope,
+    pub(crate) work: &'a Work,
+    pub(crate) admitted: &'a Admitted,
+    pub(crate) shared: &'a Shared,
 }
 
 /// The accepted scans with their nodes, by the node to which the plan has given their batches.
-pub(super) type Accepted = BTreeMap<NodeId, Vec<(NodeId, Result<Parts, Failure>)>>;
+pub(crate) type Accepted = BTreeMap<NodeId, Vec<(NodeId, Result<Parts, Failure>)>>;
 
 /// The state of a running scan.
 pub(super) struct Watch<'a> {
@@ -58,7 +58,7 @@ type Listed = Option<(Vec<MemberRow>, SurveyAnswer)>;
 
 impl Steps<'_> {
     /// Surveys the nodes, and returns the next step. Notes the digests of their member `tables`.
-    pub(super) async fn survey(
+    pub(crate) async fn survey(
         self,
         query: &mut Query,
         nodes: Vec<NodeId>,
@@ -113,7 +113,7 @@ impl Steps<'_> {
     }
 
     /// Runs the scans of a plan. Also returns the nodes that are slow.
-    pub(super) async fn race(self, query: &mut Query, orders: BTreeMap<NodeId, ScanOrder>) -> (Accepted, Vec<NodeId>) {
+    pub(crate) async fn race(self, query: &mut Query, orders: BTreeMap<NodeId, ScanOrder>) -> (Accepted, Vec<NodeId>) {
         let (pacer, range, mut ticks) = (&self.coordinator.pacer, self.work.range(), ticks());
         let (mut race, mut entrants) = (Race::new(query, orders, pacer.now()), Vec::<Entrant<'_>>::new());
         let (mut scans, mut surveys) = (FuturesUnordered::new(), FuturesUnordered::new());
@@ -167,7 +167,7 @@ impl Steps<'_> {
     }
 
     /// Scans the parts of a scan that has moved, and nothing else. Fails unless each part is read whole.
-    pub(super) async fn scan_only(self, only: &Only) -> Result<ScanResults, QueryError> {
+    pub(crate) async fn scan_only(self, only: &Only) -> Result<ScanResults, QueryError> {
         let scans = only.parts.iter().map(|(node, assigned)| {
             self.scan(*node, ScanOrder { own: None, assigned: assigned.clone() }, Arc::new(Watch::new(self.admitted)))
         });

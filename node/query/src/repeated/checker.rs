@@ -1,4 +1,4 @@
-//! The job that keeps the [cross-checks](super::checks) current. One member makes them, and the others fetch them from it.
+//! The job that keeps the [cross-checks](crate::compared::checks) current. One member makes them, and the others fetch them from it.
 //! Each cross-check is true by itself, so it does no harm if several members make them during a partition.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use tracing::{debug, warn};
 
 use super::checking::{Holders, extend};
-use super::checks::{AGE_MAX, CrossCheck, SavedChecks};
+use crate::compared::{AGE_MAX, CrossCheck, SavedChecks};
 use crate::error::QueryError;
 use crate::older::has_node_before;
 use crate::service::QueryService;

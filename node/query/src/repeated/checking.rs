@@ -1,4 +1,4 @@
-//! Extends the [cross-check](super::checks) of one window to its new batches. Narrows their footprints in the same stages as a
+//! Extends the [cross-check](crate::compared::checks) of one window to its new batches. Narrows their footprints in the same stages as a
 //! query, but walks through the times in slices, so that its memory is limited for any number of entries.
 
 use std::collections::BTreeMap;
@@ -14,9 +14,10 @@ use logmesh_store::Footprint;
 use tokio::time::timeout;
 
 use super::ENTRIES_MAX;
-use super::checks::{CrossCheck, Repeat, batch_count};
-use super::footprints::Footprints;
-use super::messages::{CheckAnswer, CheckQuery, CheckStep, FOOTPRINTS_MAX, SegmentKey, Stage, TenantStreams};
+use crate::compared::{
+    CheckAnswer, CheckQuery, CheckStep, CrossCheck, FOOTPRINTS_MAX, Footprints, Repeat, SegmentKey, Stage,
+    TenantStreams, batch_count,
+};
 use crate::error::QueryError;
 use crate::service::QueryService;
 use crate::wire::{Answer, Ask, Outcome, Scan, Scanned, Work};

@@ -11,11 +11,11 @@ use logmesh_runtime::clock::Clock;
 use logmesh_store::Precision;
 use tracing::debug;
 
-use super::checked::{Checked, repeats_within};
-use super::comparison::{Comparison, Continued, Share, Suspects};
-use super::footprints::Footprints;
-use super::messages::{Batches, FOOTPRINTS_MAX, NewsQuery, Stage, Surveyed, SuspectQuery};
-use super::{ENTRIES_MAX, Found, HASHES_MAX, REPEATED_BYTES_MAX, Searched, partials};
+use super::{ENTRIES_MAX, Found, REPEATED_BYTES_MAX, Searched, partials};
+use crate::compared::{
+    Batches, Checked, Comparison, Continued, FOOTPRINTS_MAX, Footprints, HASHES_MAX, NewsQuery, Share, Stage, Surveyed,
+    SuspectQuery, Suspects, repeats_within,
+};
 use crate::coordinate::ScanResults;
 use crate::error::QueryError;
 use crate::service::QueryService;

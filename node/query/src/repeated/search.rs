@@ -1,50 +1,20 @@
 //! Finds repeated entries in a mesh with nodes of 393e3fe. Compares hashes, and remembers the result for each slot of time. A later
 //! query only asks for the numbers of entries, which headers have, and compares the slots whose numbers have changed.
 
-use std::collections::{BTreeMap, HashMap};
-use std::hash::{BuildHasher, RandomState};
+use std::collections::BTreeMap;
+use std::hash::BuildHasher;
 use std::ops::RangeInclusive;
 
 use logmesh_logql::{Repeated, Source};
-use parking_lot::Mutex;
 use tracing::debug;
 
-use super::slots::{HASHES_MAX, Slot, SlotQuery, Slots, Wanted};
-use super::spans::Shared;
 use super::{ENTRIES_MAX, Searched, partials};
+use crate::compared::{HASHES_MAX, Known, KnownSlot, Shared, Slot, SlotQuery, Slots, Wanted};
 use crate::coordinate::ScanResults;
 use crate::error::QueryError;
 use crate::service::QueryService;
 use crate::tenants::Scope;
 use crate::wire::{Outcome, Work};
-
-/// The slots that this node has compared.
-#[derive(Default)]
-pub(crate) struct KnownSlots {
-    state: Mutex<Known>,
-    hasher: RandomState,
-}
-
-impl KnownSlots {
-    /// Forgets all slots.
-    pub(super) fn clear(&self) {
-        *self.state.lock() = Known::default();
-    }
-}
-
-#[derive(Default)]
-struct Known {
-    /// By the hash of a search and the number of a slot.
-    slots: HashMap<(u64, i64), KnownSlot>,
-    bytes: usize,
-}
-
-struct KnownSlot {
-    /// The entries and squares of its [`Count`].
-    entries: (u64, u64),
-    repeated: Option<Repeated>,
-    searched: Searched,
-}
 
 /// The search for the repeated entries of one aggregation.
 pub(super) struct Search<'a> {

@@ -14,8 +14,8 @@ use logmesh_store::{Footprint, Hiding, NewsRequest, Precision, ReadError, ScanRe
 
 use super::footprints::visit;
 use super::{ReadStats, Run, interrupted};
+use crate::compared::{Batches, CheckAnswer, CheckQuery, CheckStep, Footprints, SegmentKey, Stage};
 use crate::mask::Mask;
-use crate::repeated::{Batches, CheckAnswer, CheckQuery, CheckStep, Footprints, SegmentKey, Stage};
 use crate::tenants::tagged;
 use crate::wire::{Outcome, Scanned, unreadable};
 

@@ -6,9 +6,7 @@ use logmesh_protocol::rows::Rows;
 use parking_lot::Mutex;
 
 use super::{ReadStats, Run};
-use crate::experiment::{Piece, Tally, UnitScan};
-use crate::join::Method;
-use crate::wire::{Outcome, Scanned};
+use crate::wire::{Method, Outcome, Piece, Scanned, Tally, UnitScan};
 
 /// The state that all threads of a pass share.
 struct Pass<'a> {

@@ -16,9 +16,8 @@ use logmesh_store::{ScanRequest, Unread};
 
 use self::keys::{Wanted, may_have_foreign_keys, visit_fields};
 use super::{ReadStats, RowRequest, Run};
-use crate::export::{ExportQuery, Exported, PageQuery, Values};
 use crate::tenants::{TENANT_LABEL, Tagger};
-use crate::wire::{Outcome, Scanned};
+use crate::wire::{ExportQuery, Exported, Outcome, PageQuery, Scanned, Values};
 
 impl Run<'_> {
     pub(super) fn export(&self, ExportQuery { part, tenant, page }: &ExportQuery) -> Result<Scanned, String> {

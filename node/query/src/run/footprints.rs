@@ -13,7 +13,7 @@ use logmesh_store::{Footprint, NewsRequest, ScanRequest, StreamRequest, Suspects
 use parking_lot::Mutex;
 
 use super::{EachEntry, ReadStats, RowRequest, Run, STREAMS_MAX, interrupted};
-use crate::repeated::{FOOTPRINTS_MAX, Footprints, HASHES_MAX, NewsQuery, SegmentKey, Stage, Surveyed, SuspectQuery};
+use crate::compared::{FOOTPRINTS_MAX, Footprints, HASHES_MAX, NewsQuery, SegmentKey, Stage, Surveyed, SuspectQuery};
 use crate::tenants::Tagger;
 use crate::wire::{Outcome, Scanned, labels_bytes, unreadable};
 

@@ -8,8 +8,7 @@ use logmesh_logql::{FieldEntry, FieldSample, class_spelling, id_spelling};
 use parking_lot::Mutex;
 
 use super::{ReadStats, Run};
-use crate::quality::{CasePiece, CaseScan, Head, KEYS};
-use crate::wire::{Outcome, Scanned};
+use crate::wire::{CasePiece, CaseScan, Head, KEYS, Outcome, Scanned};
 
 impl Run<'_> {
     /// Returns the tally or the lines of as many shards as fit into the memory.

@@ -9,7 +9,7 @@ use logmesh_protocol::rows::{Counting, LineText};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
 use super::{EachEntry, ReadStats, RowRequest, Run, Sink};
-use crate::repeated::{HASHES_MAX, Slot, SlotQuery, Slots, Wanted};
+use crate::compared::{HASHES_MAX, Slot, SlotQuery, Slots, Wanted};
 use crate::wire::{Outcome, Scanned};
 
 impl Run<'_> {

@@ -6,7 +6,7 @@ use logmesh_protocol::time::TimeRange;
 use logmesh_store::StreamRequest;
 
 use super::{ReadStats, Run, STREAMS_MAX, interrupted};
-use crate::repeated::{SPANS_MAX, Span};
+use crate::compared::{SPANS_MAX, Span};
 use crate::tenants::Tagger;
 use crate::wire::{Outcome, Scanned, unreadable};
 

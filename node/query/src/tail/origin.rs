@@ -15,8 +15,8 @@ use logmesh_template::Interrupt;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use super::feed::{Follower, Taken};
 use super::{Dropped, TailUpdate};
+use crate::feed::{Follower, Taken};
 use crate::mask::{Deleted, Masks};
 
 /// Evaluates the batches of `follower` and sends the results, until the receiver of `updates` is dropped. If that

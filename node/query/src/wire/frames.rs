@@ -6,11 +6,8 @@ use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::version::Versions;
 use thiserror::Error;
 
-use super::{Answer, ArchiveNote, Outcome, Scanned, labels_bytes, text_bytes};
-use crate::experiment::Piece;
-use crate::explain::encode_report;
-use crate::quality::CasePiece;
-use crate::repeated::Slot;
+use super::{Answer, ArchiveNote, CasePiece, Outcome, Piece, Report, Scanned, labels_bytes, text_bytes};
+use crate::compared::Slot;
 use crate::volume::VolumeSeries;
 
 /// Encodes an answer as frames. Splits a large answer into several of about `PART_BYTES` each, so that neither node
@@ -34,6 +31,11 @@ pub fn encode_answer(version: u8, answer: Answer) -> Vec<Bytes> {
         }
     }
     frames
+}
+
+/// Encodes a report for the coordinator. It is JSON, so that a release can add fields without a new message version.
+fn encode_report(report: &Report) -> String {
+    serde_json::to_string(report).expect("a report has only numbers and texts")
 }
 
 /// Converts an answer for a node that does not support message version 5.

@@ -24,7 +24,7 @@ impl Outage {
     }
 
     /// Returns the last failure if another query is trying the bucket. Otherwise, returns the right to try it, if it is needed.
-    pub(super) async fn enter(&self) -> Result<Option<SemaphorePermit<'_>>, String> {
+    pub(crate) async fn enter(&self) -> Result<Option<SemaphorePermit<'_>>, String> {
         if self.failure.lock().is_none() {
             return Ok(None);
         }
@@ -35,23 +35,23 @@ impl Outage {
     }
 
     /// Notes that the bucket has failed.
-    pub(super) fn begin(&self, why: &str) {
+    pub(crate) fn begin(&self, why: &str) {
         *self.failure.lock() = Some(why.to_owned());
     }
 
     /// Notes that the bucket has answered.
-    pub(super) fn end(&self, _probe: Option<SemaphorePermit<'_>>) {
+    pub(crate) fn end(&self, _probe: Option<SemaphorePermit<'_>>) {
         *self.failure.lock() = None;
     }
 }
 
 impl LastFailure {
     /// Fails if the bucket has failed lately.
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         self.0.lock().clone().filter(|(at, _)| at.elapsed() < REMEMBERED_FOR).map_or(Ok(()), |(_, why)| Err(why))
     }
 
-    pub(super) fn set(&self, why: &str) {
+    pub(crate) fn set(&self, why: &str) {
         *self.0.lock() = Some((Instant::now(), why.to_owned()));
     }
 }

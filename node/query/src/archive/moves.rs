@@ -18,16 +18,16 @@ pub(crate) struct ArchiveMoves {
 
 /// The batches that the nodes have read from their own stores.
 #[derive(Debug)]
-pub(super) struct NodeReads {
-    pub(super) range: TimeRange,
-    pub(super) remainder: Remainder,
+pub(crate) struct NodeReads {
+    pub(crate) range: TimeRange,
+    pub(crate) remainder: Remainder,
     /// The segments that were not left to their origins.
-    pub(super) assigned: BTreeSet<SegmentId>,
+    pub(crate) assigned: BTreeSet<SegmentId>,
 }
 
 impl ArchiveMoves {
     /// Compares the reads of a scan with the earlier ones, in the windows that nodes have begun to drop.
-    pub(super) fn add_reads(&mut self, reads: NodeReads, offloaded: impl Iterator<Item = Window>) {
+    pub(crate) fn add_reads(&mut self, reads: NodeReads, offloaded: impl Iterator<Item = Window>) {
         for window in offloaded.filter(|window| overlaps(*window, &reads.range)) {
             let now = BTreeMap::from_iter(reads.remainder.read_in(window));
             for first in self.first.iter().filter(|first| overlaps(window, &first.range)) {
@@ -46,7 +46,7 @@ impl ArchiveMoves {
     }
 
     /// Notes how a scan divides the objects of a window. A new object can change that.
-    pub(super) fn add_division(&mut self, window: Window, division: Division) {
+    pub(crate) fn add_division(&mut self, window: Window, division: Division) {
         self.has_moved |= *self.divisions.entry(window).or_insert(division) != division;
     }
 }

@@ -5,11 +5,12 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use logmesh_logql::Repeated;
 use logmesh_protocol::time::TimeRange;
 use logmesh_store::Precision;
 use parking_lot::Mutex;
 
-use super::comparison::{Comparison, common_nanos};
+use super::comparison::{Comparison, Searched, common_nanos};
 use super::messages::SEGMENTS_MAX;
 
 /// The memory of a coordinator. Its keys are results of [`Comparisons::name`].
@@ -48,13 +49,13 @@ impl Comparisons {
     }
 
     /// Returns a key that clients cannot predict.
-    pub(super) fn name(&self, value: impl Hash) -> u64 {
+    pub(crate) fn name(&self, value: impl Hash) -> u64 {
         self.hasher.hash_one(value)
     }
 
     /// Returns the comparison that covers most of `asked`. One that has skipped some of these times only serves the next run of
     /// its own query, because a smaller query may stay within the limits.
-    pub(super) fn best(&self, name: u64, asked: TimeRange) -> Arc<Comparison> {
+    pub(crate) fn best(&self, name: u64, asked: TimeRange) -> Arc<Comparison> {
         let is_exact = |it: &Comparison| it.skipped.is_none_or(|(skipped, _)| common_nanos(skipped, asked) == 0);
         let is_rerun = |it: &Comparison| common_nanos(it.asked, asked) >= it.asked.nanos() / 8 * 7;
         let kept = self.kept.lock();
@@ -65,7 +66,7 @@ impl Comparisons {
     }
 
     /// Keeps a comparison, instead of those whose times it mostly has. Beyond the limits, it replaces the oldest ones.
-    pub(super) fn keep(&self, name: u64, comparison: Arc<Comparison>) {
+    pub(crate) fn keep(&self, name: u64, comparison: Arc<Comparison>) {
         if comparison.segment_count() > SEGMENTS_MAX {
             return;
         }
@@ -85,12 +86,12 @@ impl Comparisons {
     }
 
     /// Forgets all comparisons.
-    pub(super) fn clear(&self) {
+    pub(crate) fn clear(&self) {
         *self.kept.lock() = Kept::default();
     }
 
     /// Returns the precision with which to ask for the footprints of a selector.
-    pub(super) fn precision(&self, selector: u64) -> Precision {
+    pub(crate) fn precision(&self, selector: u64) -> Precision {
         match self.needs.lock().get(&selector).filter(|need| need.since.elapsed() < NEED_AGE_MAX) {
             None => Precision::Streams,
             Some(need) if need.misses < MISSES_MAX => Precision::Pushes,
@@ -99,7 +100,7 @@ impl Comparisons {
     }
 
     /// Notes whether footprints of this precision have left suspects that a higher one could have cleared.
-    pub(super) fn note(&self, selector: u64, precision: Precision, has_missed: bool) {
+    pub(crate) fn note(&self, selector: u64, precision: Precision, has_missed: bool) {
         let mut needs = self.needs.lock();
         match (precision, needs.get_mut(&selector)) {
             (Precision::Streams, _) if has_missed => {
@@ -129,6 +130,34 @@ impl Kept {
         self.by_name.retain(|_, entries| !entries.is_empty());
         self.bytes = self.by_name.values().flatten().map(|entry| entry.bytes).sum();
     }
+}
+
+/// The slots that this node has compared.
+#[derive(Default)]
+pub(crate) struct KnownSlots {
+    pub(crate) state: Mutex<Known>,
+    pub(crate) hasher: RandomState,
+}
+
+impl KnownSlots {
+    /// Forgets all slots.
+    pub(crate) fn clear(&self) {
+        *self.state.lock() = Known::default();
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Known {
+    /// By the hash of a search and the number of a slot.
+    pub(crate) slots: HashMap<(u64, i64), KnownSlot>,
+    pub(crate) bytes: usize,
+}
+
+pub(crate) struct KnownSlot {
+    /// The entries and squares of its `Count`.
+    pub(crate) entries: (u64, u64),
+    pub(crate) repeated: Option<Repeated>,
+    pub(crate) searched: Searched,
 }
 
 /// Maximum comparisons of the same entries. An answer in parts needs one for each slice.

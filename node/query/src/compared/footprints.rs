@@ -21,7 +21,7 @@ impl Footprints {
     }
 
     /// Returns the footprints that at least one of the sets covers, and those that at least two cover.
-    pub(super) fn union_and_overlaps(sets: &[&Self]) -> (Self, Self) {
+    pub(crate) fn union_and_overlaps(sets: &[&Self]) -> (Self, Self) {
         match sets {
             [] => Default::default(),
             [one] => ((*one).clone(), Self::default()),
@@ -42,7 +42,7 @@ impl Footprints {
         self.0.is_empty()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Footprint> + Clone {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Footprint> + Clone {
         self.0.iter()
     }
 
@@ -68,7 +68,7 @@ impl Footprints {
     }
 
     /// Returns the shortest range with all footprints, unless there is none.
-    pub(super) fn range(&self) -> Option<TimeRange> {
+    pub(crate) fn range(&self) -> Option<TimeRange> {
         let (first, last) = (self.iter().map(|it| it.first).min()?, self.iter().map(|it| it.last).max()?);
         Some(TimeRange { start: Timestamp::from_nanos(first), end: Timestamp::from_nanos(last.saturating_add(1)) })
     }
@@ -103,14 +103,14 @@ impl Footprints {
     }
 
     /// Returns the parts of the footprints that are in `range`.
-    pub(super) fn within(&self, range: TimeRange) -> Self {
+    pub(crate) fn within(&self, range: TimeRange) -> Self {
         let (first, last) = (range.start.as_nanos(), range.end.as_nanos().saturating_sub(1));
         let clipped = self.iter().map(|it| Footprint { first: it.first.max(first), last: it.last.min(last), ..*it });
         Self(clipped.filter(|footprint| footprint.first <= footprint.last).collect())
     }
 
     /// Cuts off the ends of the footprints that are outside `times`, which are those of one stream.
-    pub(super) fn during(&self, times: &Self) -> Self {
+    pub(crate) fn during(&self, times: &Self) -> Self {
         let clip = |it: &Footprint| {
             let met = &times.0[times.0.partition_point(|time| time.last < it.first)..];
             let met = &met[..met.partition_point(|time| time.first <= it.last)];
@@ -120,7 +120,7 @@ impl Footprints {
     }
 
     /// Divides the footprints into at most `count` sets, by time or else by their number. Returns one if that is impossible.
-    pub(super) fn split(&self, count: u64) -> Vec<Self> {
+    pub(crate) fn split(&self, count: u64) -> Vec<Self> {
         let Some(range) = self.range().filter(|range| range.nanos() > 1) else {
             return self.0.chunks(self.len().div_ceil(count as usize).max(1)).map(|part| Self(part.to_vec())).collect();
         };

@@ -8,16 +8,16 @@ use super::footprints::Footprints;
 use super::messages::{Batches, FOOTPRINTS_MAX, SEGMENTS_MAX};
 
 /// Segments of which no two have the same entry outside `repeats`.
-pub(super) struct Checked {
+pub(crate) struct Checked {
     /// The batches of each window, and the times of their entries.
-    pub(super) windows: Vec<(Batches, TimeRange)>,
+    pub(crate) windows: Vec<(Batches, TimeRange)>,
     /// Their streams have only the bits of a [`Repeat`].
-    pub(super) repeats: Footprints,
+    pub(crate) repeats: Footprints,
 }
 
 impl Checked {
     /// Leaves out the oldest windows if a request could not list their segments, or if the repeats are too many.
-    pub(super) fn read(store: &Store, tenants: &[String], range: TimeRange) -> Self {
+    pub(crate) fn read(store: &Store, tenants: &[String], range: TimeRange) -> Self {
         let (mut windows, mut segments, mut repeats) = (Vec::new(), 0, Vec::new());
         let footprint = |Repeat { stream: (plain, tagged), first, last }: &Repeat| {
             Footprint::of_times(u64::from(if tenants.len() > 1 { *tagged } else { *plain }), *first, *last)
@@ -39,7 +39,7 @@ impl Checked {
 }
 
 /// Returns the parts of `shared` that may be among [`Checked::repeats`].
-pub(super) fn repeats_within(repeats: &Footprints, shared: &Footprints) -> Footprints {
+pub(crate) fn repeats_within(repeats: &Footprints, shared: &Footprints) -> Footprints {
     let common = |own: &Footprint| {
         let all = repeats.of_stream(u64::from(own.stream as u16));
         let met = all[all.partition_point(|it| it.last < own.first)..].iter().take_while(|it| it.first <= own.last);

@@ -55,7 +55,7 @@ impl Slot {
 
 impl Slots {
     /// Returns the shortest slots of which `range` has at most [`SLOTS_MAX`].
-    pub(super) fn covering(range: TimeRange) -> Self {
+    pub(crate) fn covering(range: TimeRange) -> Self {
         let minutes = range.nanos() / MINUTE_NANOS as u64;
         Self { exponent: (minutes / SLOTS_MAX + 1).next_power_of_two().ilog2() as u8 }
     }
@@ -71,7 +71,7 @@ impl Slots {
     }
 
     /// Returns the times of these slots.
-    pub(super) fn range(self, slots: &RangeInclusive<i64>) -> TimeRange {
+    pub(crate) fn range(self, slots: &RangeInclusive<i64>) -> TimeRange {
         let after = |slot: i64| Timestamp::from_nanos(self.end_of(slot).as_nanos().saturating_add(1));
         TimeRange { start: after(slots.start() - 1), end: after(*slots.end()) }
     }

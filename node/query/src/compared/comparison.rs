@@ -11,18 +11,17 @@ use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_store::Footprint;
 
-use super::Searched;
 use super::checked::Checked;
 use super::footprints::Footprints;
 use super::messages::{Batches, SEGMENT_BYTES, SegmentKey, Stage};
 
 /// All entries in `range` that the batches of `shares` have are compared, apart from the skipped ones.
 #[derive(Debug)]
-pub(super) struct Comparison {
+pub(crate) struct Comparison {
     /// The times that the query has read.
-    pub(super) asked: TimeRange,
+    pub(crate) asked: TimeRange,
     /// Includes `asked`.
-    pub(super) range: TimeRange,
+    pub(crate) range: TimeRange,
     shares: Vec<Share>,
     /// When the nodes were asked. `None` if it has lost batches since.
     made: Option<Instant>,
@@ -31,22 +30,22 @@ pub(super) struct Comparison {
     /// The times of their entries, for which the shares have no footprints.
     unlisted: Footprints,
     /// The entries that several shares have.
-    pub(super) repeated: Repeated,
+    pub(crate) repeated: Repeated,
     /// The times at which a limit has prevented the comparison, and the limit.
-    pub(super) skipped: Option<(TimeRange, Searched)>,
+    pub(crate) skipped: Option<(TimeRange, Searched)>,
 }
 
 /// The part of the data that one scan reads.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Share {
-    pub(super) batches: Batches,
+pub(crate) struct Share {
+    pub(crate) batches: Batches,
     /// A hash of the deletions that the scan applies.
-    pub(super) deletions: u64,
-    pub(super) footprints: Footprints,
+    pub(crate) deletions: u64,
+    pub(crate) footprints: Footprints,
 }
 
 /// The outcome of [`Comparison::continued`].
-pub(super) enum Continued {
+pub(crate) enum Continued {
     /// The comparison is finished when the suspects have passed their stages.
     Suspects(Comparison, Suspects),
     /// Some of the comparison does not hold any more. This is the rest, for which the nodes must be asked again.
@@ -54,24 +53,34 @@ pub(super) enum Continued {
 }
 
 /// The new entries that another share may have, too.
-pub(super) struct Suspects {
+pub(crate) struct Suspects {
     /// Those that overlap with its footprints, and the first stage that they need.
-    pub(super) overlapping: Footprints,
-    pub(super) stage: Stage,
+    pub(crate) overlapping: Footprints,
+    pub(crate) stage: Stage,
     /// Those at times for which it may lack footprints.
-    pub(super) unlisted: Footprints,
+    pub(crate) unlisted: Footprints,
+}
+
+/// How far a search has come. Later values are worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Searched {
+    All,
+    /// Some entries were not compared.
+    TooManyEntries,
+    /// Some entries are known to be counted twice.
+    TooManyRepeated,
 }
 
 impl Comparison {
     /// Returns a comparison of nothing.
-    pub(super) fn empty() -> Self {
+    pub(crate) fn empty() -> Self {
         let range = TimeRange { start: Timestamp::MIN, end: Timestamp::MIN };
         let (shares, checked, unlisted, repeated) = Default::default();
         Self { asked: range, range, shares, made: None, checked, unlisted, repeated, skipped: None }
     }
 
     /// Returns a comparison of the checked segments, apart from their repeats.
-    pub(super) fn of_checked(Checked { windows, .. }: &Checked, range: TimeRange) -> Self {
+    pub(crate) fn of_checked(Checked { windows, .. }: &Checked, range: TimeRange) -> Self {
         let times =
             windows.iter().map(|(_, it)| Footprint::of_times(0, it.start.as_nanos(), it.end.as_nanos() - 1)).collect();
         let checked = Arc::new(windows.iter().flat_map(|(batches, _)| batches.clone()).collect());
@@ -79,13 +88,13 @@ impl Comparison {
     }
 
     /// Returns whether so little is left for a query of `range` that cross-checks cannot save much.
-    pub(super) fn is_recent_for(&self, range: TimeRange) -> bool {
+    pub(crate) fn is_recent_for(&self, range: TimeRange) -> bool {
         let new = Duration::from_nanos(range.nanos() - common_nanos(self.range, range));
         self.skipped.is_none() && new <= RECENT && self.made.is_some_and(|made| made.elapsed() <= RECENT)
     }
 
     /// Returns whether a query of `range` has less left to compare if it begins with the checked segments instead.
-    pub(super) fn is_behind(&self, checked: &Checked, range: TimeRange) -> bool {
+    pub(crate) fn is_behind(&self, checked: &Checked, range: TimeRange) -> bool {
         let (mut known, mut gained) = (self.known(range), 0);
         let segments = checked.windows.iter().flat_map(|(batches, times)| batches.iter().map(move |it| (it, times)));
         for ((segment, seqs), times) in segments {
@@ -101,12 +110,12 @@ impl Comparison {
         gained > fetched + known.values().map(SeqSet::len).sum::<u64>()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.shares.is_empty()
     }
 
     /// Returns the compared batches of the windows that overlap with `range`.
-    pub(super) fn known(&self, range: TimeRange) -> Batches {
+    pub(crate) fn known(&self, range: TimeRange) -> Batches {
         let mut known = if self.is_empty() { Batches::clone(&self.checked) } else { Batches::new() };
         for (segment, seqs) in self.shares.iter().flat_map(|share| &share.batches) {
             if is_read(segment, range) {
@@ -117,7 +126,7 @@ impl Comparison {
     }
 
     /// Continues the comparison for other times. `news` has all batches of each scan, but only the footprints that are new.
-    pub(super) fn continued(&self, (asked, range): (TimeRange, TimeRange), mut news: Vec<Share>) -> Continued {
+    pub(crate) fn continued(&self, (asked, range): (TimeRange, TimeRange), mut news: Vec<Share>) -> Continued {
         if self.is_empty() {
             // A cross-check does not note the equal entries within a segment.
             let mut seen = BTreeSet::new();
@@ -158,7 +167,7 @@ impl Comparison {
     }
 
     /// Notes that a limit prevents the comparison of these suspects.
-    pub(super) fn skip(&mut self, suspects: &Footprints, why: Searched) {
+    pub(crate) fn skip(&mut self, suspects: &Footprints, why: Searched) {
         let Some(range) = suspects.range() else { return };
         let (known, known_why) = self.skipped.unwrap_or((range, why));
         let range = TimeRange { start: known.start.min(range.start), end: known.end.max(range.end) };
@@ -166,7 +175,7 @@ impl Comparison {
     }
 
     /// Joins all footprints but about `count` of the latest. New entries are usually later than the joined ones.
-    pub(super) fn keep_latest(&mut self, count: usize) {
+    pub(crate) fn keep_latest(&mut self, count: usize) {
         let count = count / self.shares.len().max(1);
         self.shares.iter_mut().for_each(|share| share.footprints = share.footprints.with_latest(count));
     }
@@ -177,7 +186,7 @@ impl Comparison {
     }
 
     /// Returns the approximate size in memory.
-    pub(super) fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         let footprints: usize = self.shares.iter().map(|share| share.footprints.len()).sum();
         let shares = (footprints + self.unlisted.len()) * size_of::<Footprint>() + size_of_val(&self.shares[..]);
         size_of::<Self>()

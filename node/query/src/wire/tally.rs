@@ -28,7 +28,7 @@ struct Cell {
 
 impl Tally {
     /// Adds the units of a shard.
-    pub(in super::super) fn add(&mut self, units: &Units, measures: &[Measure], names: &Names) {
+    pub(crate) fn add(&mut self, units: &Units, measures: &[Measure], names: &Names) {
         let [variants, groups] = names.lists();
         let empty = Cell { units: 0, outcomes: vec![Moments::default(); measures.len()] };
         let (mut mixed, mut cells) = (vec![empty.clone(); variants.len()], vec![empty; variants.len() * groups.len()]);
@@ -52,12 +52,12 @@ impl Tally {
     }
 
     /// Adds the lines of an outcome that a scan has read.
-    pub(in super::super) fn add_read(&mut self, outcome: usize, lines: Lines) {
+    pub(crate) fn add_read(&mut self, outcome: usize, lines: Lines) {
         self.coverage.entry(outcome).or_default().read.add(lines);
     }
 
     /// Adds the sums over other units.
-    pub(super) fn merge(&mut self, other: Self) {
+    pub(crate) fn merge(&mut self, other: Self) {
         other.cells.into_iter().for_each(|(key, cell)| self.cells.entry(key).or_default().merge(&cell));
         other.defects.into_iter().for_each(|(key, count)| *self.defects.entry(key).or_default() += count);
         self.mixed_units += other.mixed_units;
@@ -66,12 +66,12 @@ impl Tally {
     }
 
     /// Returns the approximate size in memory.
-    pub(super) fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         self.cells.iter().map(|([variant, group], cell)| variant.len() + group.len() + 256 * cell.outcomes.len()).sum()
     }
 
     /// Returns the input of the report.
-    pub(super) fn into_counts(mut self, outcomes: usize, has_groups: bool, is_complete: bool) -> Counts {
+    pub(crate) fn into_counts(mut self, outcomes: usize, has_groups: bool, is_complete: bool) -> Counts {
         let (mut variants, mut groups) = (BTreeMap::<String, Cell>::new(), BTreeMap::<String, BTreeMap<_, _>>::new());
         for ([variant, group], cell) in self.cells {
             variants.entry(variant.clone()).or_default().merge(&cell);

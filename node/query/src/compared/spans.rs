@@ -17,11 +17,11 @@ pub(crate) struct Span {
 
 /// Where several nodes may have the same entry.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Shared {
+pub(crate) struct Shared {
     /// The hashes of the streams, in ascending order.
-    pub(super) streams: Vec<u64>,
+    pub(crate) streams: Vec<u64>,
     /// Ascending ranges that do not overlap. At most [`RANGES_MAX`].
-    pub(super) ranges: Vec<TimeRange>,
+    pub(crate) ranges: Vec<TimeRange>,
 }
 
 impl Span {
@@ -43,7 +43,7 @@ impl Span {
 
 impl Shared {
     /// Returns where the spans of all nodes overlap.
-    pub(super) fn of(mut spans: Vec<Span>) -> Self {
+    pub(crate) fn of(mut spans: Vec<Span>) -> Self {
         spans.sort_unstable();
         let (mut streams, mut overlaps) = (BTreeSet::new(), Vec::new());
         for same in spans.chunk_by(|one, other| one.stream == other.stream) {

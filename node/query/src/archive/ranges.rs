@@ -95,7 +95,7 @@ impl ObjectReader for RangeReader {
 }
 
 /// How long the requests of a query wait. A user prefers an incomplete answer to a long silence.
-pub(super) const PATIENCE: Patience = Patience { timeout: Duration::from_secs(5), retry_for: Duration::from_secs(1) };
+pub(crate) const PATIENCE: Patience = Patience { timeout: Duration::from_secs(5), retry_for: Duration::from_secs(1) };
 /// Minimum speed of a request for a large range.
 const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 /// How often a waiting thread checks whether its scan is cancelled.

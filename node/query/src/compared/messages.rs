@@ -107,7 +107,7 @@ pub(crate) type Batches = BTreeMap<SegmentKey, SeqSet>;
 /// A short name of a segment. If releases compute different ones, they only compare more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct SegmentKey {
-    pub(super) window: Window,
+    pub(crate) window: Window,
     hash: u64,
 }
 

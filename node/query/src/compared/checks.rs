@@ -23,23 +23,23 @@ use crate::mask::{Deleted, Masks};
 
 /// No two segments of `batches` have the same entry outside `repeats`.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct CrossCheck {
-    pub(super) batches: Batches,
+pub(crate) struct CrossCheck {
+    pub(crate) batches: Batches,
     /// Contains all their entries.
-    pub(super) range: Option<TimeRange>,
+    pub(crate) range: Option<TimeRange>,
     /// By tenant.
-    pub(super) repeats: BTreeMap<String, Vec<Repeat>>,
+    pub(crate) repeats: BTreeMap<String, Vec<Repeat>>,
     /// The erasures whose entries have caused none of the repeats.
-    pub(super) erasures: Vec<DeletionId>,
+    pub(crate) erasures: Vec<DeletionId>,
 }
 
 /// Times at which several segments may have the same entry of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Repeat {
+pub(crate) struct Repeat {
     /// The low bits of the stream's hash, without and with the label of its tenant.
-    pub(super) stream: (u16, u16),
-    pub(super) first: i64,
-    pub(super) last: i64,
+    pub(crate) stream: (u16, u16),
+    pub(crate) first: i64,
+    pub(crate) last: i64,
 }
 
 /// The list of the cross-checks that a node has. Only one job changes it.
@@ -63,12 +63,12 @@ struct Revision {
 
 impl CrossCheck {
     /// Returns the cross-check of a window, if the store has a readable one.
-    pub(super) fn read(store: &Store, window: Window) -> Option<Self> {
+    pub(crate) fn read(store: &Store, window: Window) -> Option<Self> {
         codec::decode_large(VERSION, &store.setting(&key(window)).ok()??).ok()
     }
 
     /// Returns whether an erased entry may have caused a repeat.
-    pub(super) fn has_erased(&self, masks: &Masks) -> bool {
+    pub(crate) fn has_erased(&self, masks: &Masks) -> bool {
         let mut later = masks.erased_times().filter(|(id, ..)| !self.erasures.contains(id));
         later.any(|(_, tenant, time)| {
             let mut repeats = self.repeats.get(tenant).into_iter().flatten();
@@ -77,7 +77,7 @@ impl CrossCheck {
     }
 
     /// Adds repeats of a tenant. Joins those of a stream that are close, and further ones while they are too many.
-    pub(super) fn add(&mut self, tenant: &str, more: Vec<Repeat>) {
+    pub(crate) fn add(&mut self, tenant: &str, more: Vec<Repeat>) {
         if more.is_empty() {
             return;
         }
@@ -107,11 +107,11 @@ impl SavedChecks {
     }
 
     /// Returns the windows that overlap with `range`, the newest first.
-    pub(super) fn windows(&self, range: TimeRange) -> impl Iterator<Item = Window> {
+    pub(crate) fn windows(&self, range: TimeRange) -> impl Iterator<Item = Window> {
         self.0.keys().rev().copied().filter(move |window| window.overlaps(&range))
     }
 
-    pub(super) fn batch_count(&self) -> u64 {
+    pub(crate) fn batch_count(&self) -> u64 {
         self.0.values().map(|revision| revision.batches).sum()
     }
 
@@ -131,7 +131,7 @@ impl SavedChecks {
     }
 
     /// Saves a cross-check that this node has made.
-    pub(super) fn add(
+    pub(crate) fn add(
         mut self,
         store: &Store,
         deleted: &watch::Receiver<Deleted>,
@@ -149,7 +149,7 @@ impl SavedChecks {
     }
 
     /// Saves cross-checks, and deletes those before `oldest`.
-    pub(super) fn update(
+    pub(crate) fn update(
         &mut self,
         store: &Store,
         deleted: &watch::Receiver<Deleted>,
@@ -188,7 +188,7 @@ fn may_keep(bytes: &[u8], masks: &Masks) -> bool {
     codec::decode_large::<CrossCheck>(VERSION, bytes).is_ok_and(|check| !check.has_erased(masks))
 }
 
-pub(super) fn batch_count(batches: &Batches) -> u64 {
+pub(crate) fn batch_count(batches: &Batches) -> u64 {
     batches.values().map(SeqSet::len).sum()
 }
 
@@ -199,7 +199,7 @@ fn key(window: Window) -> String {
 /// Ensures that a save either knows an erasure, or ends before its cleaning begins.
 static SAVING: Mutex<()> = Mutex::new(());
 /// Older windows have no cross-checks.
-pub(super) const AGE_MAX: Duration = Duration::from_hours(400 * 24);
+pub(crate) const AGE_MAX: Duration = Duration::from_hours(400 * 24);
 /// The key of the list among the store's settings.
 const LIST: &str = "cross-checks";
 /// Nodes ignore cross-checks of another version, and make them again.

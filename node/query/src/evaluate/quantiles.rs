@@ -11,14 +11,14 @@ use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::limits::{Limit, Readers};
 use tokio::time::timeout;
 
-use super::admit::{Admitted, NoMemory};
-use super::completeness::combine;
-use super::error::QueryError;
-use super::evaluate::{failure, limited_plan};
-use super::older::has_node_before;
-use super::service::{Cost, Evaluated, QueryService};
-use super::tenants::Scope;
-use super::wire::AnswerError;
+use super::{failure, limited_plan};
+use crate::admit::{Admitted, NoMemory};
+use crate::completeness::combine;
+use crate::error::QueryError;
+use crate::older::has_node_before;
+use crate::service::{Cost, Evaluated, QueryService};
+use crate::tenants::Scope;
+use crate::wire::AnswerError;
 
 impl QueryService {
     /// Evaluates `plan`, which has quantiles and is made of `expr` and `params`.
