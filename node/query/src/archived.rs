@@ -25,7 +25,7 @@ use super::admit::Admitted;
 use super::coordinate::{Coordinator, ScanResults};
 use super::error::QueryError;
 use super::tenants::Scope;
-use super::wire::{Outcome, Work};
+use super::wire::{EqualEntries, Outcome, Work};
 use crate::archive::Archive;
 use crate::archive::catalog::Traffic;
 use crate::archive::moves::NodeReads;
@@ -209,7 +209,7 @@ impl Reading<'_> {
     /// Whether the query reads a listed window. A search for entries that several scans have needs only the windows that
     /// several scans read.
     fn needs(&self, window: &WindowObjects) -> bool {
-        !compares_scans(self.rest.work)
+        self.rest.work.equal_entries() != EqualEntries::Sought
             || self.rest.remainder.read_in(window.window).next().is_some()
             || window.division(self.rest.scope).is_divided()
     }
@@ -239,10 +239,6 @@ fn take_round(listed: &mut VecDeque<WindowObjects>) -> Vec<WindowObjects> {
         round.push(window);
     }
     round
-}
-
-fn compares_scans(work: &Work) -> bool {
-    matches!(work, Work::Spans(..) | Work::Slots(_) | Work::News(_) | Work::Suspects(_))
 }
 
 /// Returns the number of entries after which a query needs no more, and whether the newest come first.

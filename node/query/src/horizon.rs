@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use logmesh_api::hosts::{ALL_TENANTS, RECENT, includes};
 use logmesh_api::problems::to_the_second;
-use logmesh_logql::{Expr, StreamMatcher, parse, parse_selector};
+use logmesh_logql::parse_selector;
 use logmesh_protocol::query::{Arrival, Completeness, Forwarded};
 use logmesh_protocol::time::Timestamp;
 
@@ -78,7 +78,7 @@ impl Lateness {
             forwarded.arrival = Arrival::Recent;
         }
         let behind = &self.late[..self.late.partition_point(|late| late.included_until < Some(end))];
-        let selectors = selectors(work, behind.is_empty())?;
+        let selectors = work.selectors(behind.is_empty())?;
         let allowed =
             scope.selector.as_deref().filter(|_| !behind.is_empty()).and_then(|text| parse_selector(text).ok());
         for late in behind.iter().filter(|late| scope.tenants.iter().any(|tenant| includes(&late.tenants, tenant))) {
@@ -111,28 +111,6 @@ impl LateForwarder {
         };
         format!("the forwarder {} {state}; {included}", self.host)
     }
-}
-
-/// Returns the selectors of the streams that `work` reads; no selector means all streams. Returns `None` for work that only
-/// prepares another scan. With `is_idle`, it parses nothing.
-fn selectors(work: &Work, is_idle: bool) -> Option<Vec<StreamMatcher>> {
-    let of_query = |text: &String| match parse(text).ok()? {
-        Expr::Log(log) => StreamMatcher::new(&log.selector).ok(),
-        Expr::Metric(_) => None,
-    };
-    let selectors = match work {
-        Work::Slots(_) | Work::Spans(..) | Work::News(_) | Work::Suspects(_) | Work::CrossCheck(_) => return None,
-        _ if is_idle => None,
-        Work::Part(part) | Work::Pass(part, _) => Some(part.selectors().to_vec()),
-        Work::Export(query) => Some(query.part.selectors().to_vec()),
-        Work::Streams { selectors, .. } => selectors.iter().map(|text| parse_selector(text).ok()).collect(),
-        Work::Volume(query) => query.selector.iter().map(|text| parse_selector(text).ok()).collect(),
-        Work::Patterns(query) => of_query(&query.query).map(|selector| vec![selector]),
-        Work::Compare(comparison) => comparison.sets.iter().map(|set| of_query(&set.query)).collect(),
-        Work::Experiment(scan) => Some(scan.sources.iter().flat_map(|source| source.selectors().to_vec()).collect()),
-        Work::Quality(scan) => Some(scan.sources.iter().flat_map(|source| source.selectors().to_vec()).collect()),
-    };
-    Some(selectors.unwrap_or_default())
 }
 
 const OWN_HOST: &str = "this node is a forwarder, so the answer has only the logs that this host still keeps";

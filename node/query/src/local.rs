@@ -310,13 +310,7 @@ impl Local {
         if !self.may_exceed {
             scope.budget = self.budget.clone();
         }
-        let mut work =
-            if let Work::Pass(part, pass) = work { Work::Part(part.for_pass(pass, self.budget.clone())) } else { work };
-        match &mut work {
-            Work::Experiment(scan) => scan.budget = self.budget.clone(),
-            Work::Quality(scan) => scan.budget = self.budget.clone(),
-            _ => {}
-        }
+        let work = work.within(self.budget.clone());
         let cancel = CancelOnDrop::new(cancelled.clone());
         let counts = self.counts.clone();
         let masks = self.deleted.borrow().masks.clone();

@@ -1,6 +1,5 @@
 //! Says when a node of an older release has run a query with words or `fields`. It accepts these, but finds fewer lines.
 
-use logmesh_logql::{Expr, Stage, parse};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::Completeness;
 use logmesh_runtime::announce::{Seen, WORDS};
@@ -19,23 +18,8 @@ pub(super) fn has_node_before(seen: &Seen, version: u8) -> bool {
 
 /// Marks the answer to `work` as incomplete, if it has words or `fields` and such a node `has_read` for it.
 pub(super) fn note_older_readers(seen: &Seen, work: &Work, has_read: impl Fn(NodeId) -> bool, said: &mut Completeness) {
-    if older_readers(seen).any(has_read) && has_additions(work) {
+    if older_readers(seen).any(has_read) && work.has_additions() {
         said.note_unsure(OLDER_READERS);
-    }
-}
-
-fn has_additions(work: &Work) -> bool {
-    let in_text = |text: &str| matches!(parse(text), Ok(Expr::Log(log)) if log.stages.iter().any(Stage::is_addition));
-    match work {
-        Work::Part(part) | Work::Pass(part, _) => part.has_additions(),
-        Work::Export(query) => query.part.has_additions(),
-        Work::Experiment(scan) => scan.sources.iter().any(|source| source.part().has_additions()),
-        Work::Quality(scan) => scan.sources.iter().any(|source| source.part().has_additions()),
-        Work::Patterns(query) => in_text(&query.query),
-        Work::Compare(comparison) => comparison.sets.iter().any(|set| in_text(&set.query)),
-        Work::Streams { .. } | Work::Volume(_) => false,
-        // These only prepare another scan.
-        Work::Slots(_) | Work::Spans(..) | Work::News(_) | Work::Suspects(_) | Work::CrossCheck(_) => false,
     }
 }
 

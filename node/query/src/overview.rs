@@ -67,18 +67,8 @@ impl QueryService {
         let parts_of = |outcome| match outcome {
             Outcome::LevelPatterns(parts) => parts,
             Outcome::Patterns(part) => vec![LevelPart::unknown(part)],
-            Outcome::Partial(_)
-            | Outcome::Streams(_)
-            | Outcome::Texts(_)
-            | Outcome::Volume(_)
-            | Outcome::Slots(_)
-            | Outcome::Spans(_)
-            | Outcome::Surveyed(_)
-            | Outcome::CrossCheck(_)
-            | Outcome::Export(_)
-            | Outcome::Experiment(_)
-            | Outcome::Quality(_)
-            | Outcome::Samples(_) => Vec::new(),
+            // A scan returns only results of its own kind.
+            _ => Vec::new(),
         };
         let merge = move |outcomes: Vec<Outcome>| Ok(merge_patterns(outcomes.into_iter().flat_map(parts_of).collect()));
         self.scan_and_merge(scope, Work::Patterns(query.with_levels()), merge).await

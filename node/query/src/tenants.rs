@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use super::archive::moves::ArchiveMoves;
 use super::archive::outage::LastFailure;
 use super::pacing::{Moving, Pacing, Shared};
-use super::wire::Work;
+use super::wire::{EqualEntries, Work};
 
 /// The streams that a query may read.
 #[derive(Clone, Debug)]
@@ -104,9 +104,7 @@ impl Scope {
     /// Returns how the next scans may move.
     pub(super) fn moves(&self, work: &Work) -> Moves {
         let (moving, sources) = (self.pacing.moving, self.reading.sources.as_ref());
-        let merges_equal_entries =
-            matches!(work, Work::Streams { .. } | Work::Export(_) | Work::Experiment(_) | Work::Quality(_))
-                || matches!(work, Work::Part(part) if !part.is_metric());
+        let merges_equal_entries = work.equal_entries() == EqualEntries::Merged;
         Moves {
             allows_new: moving != Moving::Forbidden || sources.is_none_or(|sources| sources.lock().is_empty()),
             divides_windows: merges_equal_entries || sources.is_some() || moving == Moving::Compares,

@@ -6,19 +6,17 @@ mod export;
 mod frames;
 mod join;
 mod tally;
+pub(crate) mod work;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use logmesh_analysis::compare::{Comparison, Samples};
-use logmesh_analysis::miner::{LevelPart, PatternPart};
 use logmesh_api::explain::ScanReport;
-use logmesh_logql::{Part, Partial, Pass};
+use logmesh_logql::Part;
 use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::query::{BriefSurvey, Coverage, OwnScan, SurveyAnswer};
-use logmesh_protocol::record::Labels;
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
@@ -26,10 +24,7 @@ use logmesh_protocol::version::Versions;
 use logmesh_store::{Located, ReadError};
 use serde::{Deserialize, Serialize};
 
-use super::compared::{
-    CheckAnswer, CheckQuery, NewsQuery, SavedChecks, SentCheck, Slot, SlotQuery, Span, Surveyed, SuspectQuery,
-};
-use super::volume::{VolumeQuery, VolumeSeries};
+use super::compared::{SavedChecks, SentCheck};
 use crate::archive::catalog::Fault;
 pub(crate) use export::{ExportQuery, Exported};
 pub use export::{PageQuery, Values};
@@ -37,6 +32,8 @@ pub(crate) use frames::{AnswerDecoder, AnswerError};
 pub use frames::{encode_answer, progress};
 pub(crate) use join::{CasePiece, CaseScan, Head, KEYS, Method, Piece, UnitScan};
 pub(crate) use tally::Tally;
+pub use work::PatternsQuery;
+pub(crate) use work::{EqualEntries, Listing, Outcome, Work, labels_bytes, text_bytes};
 
 /// A request of a coordinator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -120,111 +117,6 @@ pub struct Follow {
     pub tenant: String,
     /// The log query.
     pub part: Part,
-}
-
-/// What a scan computes from its rows.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Work {
-    /// Evaluates the distributed part of a query plan.
-    Part(Part),
-    /// Lists the streams that match at least one selector, or the names or values of their labels.
-    Streams {
-        /// The time range of the records.
-        range: TimeRange,
-        /// Stream selectors in LogQL. If there are none, all streams match.
-        selectors: Vec<String>,
-        /// What to list.
-        list: Listing,
-    },
-    /// Computes the volume of streams.
-    Volume(VolumeQuery),
-    /// Detects patterns in lines.
-    Patterns(PatternsQuery),
-    /// Samples two sets of lines. An older release cannot decode this and stays silent, so others scan their copies.
-    Compare(Comparison),
-    /// Like [`Work::Part`] for a metric query, but the node leaves out groups instead of failing if there are too many.
-    /// Nodes that do not support message version 6 get the part alone.
-    Pass(Part, Pass),
-    /// Looks for entries that other nodes have, too. Needs message version 6.
-    Slots(SlotQuery),
-    /// Tells when the node has entries of the streams that match a selector. Needs message version 6.
-    Spans(TimeRange, String),
-    /// Lists batches for an export, or returns a page of their rows. Needs message version 6.
-    Export(Box<ExportQuery>),
-    /// Reads the exposures and outcomes of an experiment. Needs message version 6.
-    Experiment(Box<UnitScan>),
-    /// Returns the footprints of new entries. Release 393e3fe cannot decode this.
-    News(Box<NewsQuery>),
-    /// Returns footprints or entries where other scans have footprints, too. Release 393e3fe cannot decode this.
-    Suspects(Box<SuspectQuery>),
-    /// Reads the predictions and outcomes of a model. Release 393e3fe cannot decode this.
-    Quality(Box<CaseScan>),
-    /// Compares the entries of segments in the background. Needs message version 7.
-    CrossCheck(Box<CheckQuery>),
-}
-
-/// A request for patterns.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PatternsQuery {
-    /// The time range of the records.
-    pub range: TimeRange,
-    /// The time between two samples.
-    pub step: std::time::Duration,
-    /// The log query that selects the lines.
-    pub query: String,
-}
-
-impl PatternsQuery {
-    /// Asks for the level of each pattern. The request is a comment in the query. An older release ignores it, and answers
-    /// with [`Outcome::Patterns`].
-    pub(super) fn with_levels(self) -> Self {
-        Self { query: format!("{WITH_LEVELS}{}", self.query), ..self }
-    }
-
-    /// Tells whether the coordinator can decode [`Outcome::LevelPatterns`].
-    pub(super) fn wants_levels(&self) -> bool {
-        self.query.starts_with(WITH_LEVELS)
-    }
-}
-
-/// What [`Work::Streams`] lists.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Listing {
-    /// Streams with all their labels.
-    Streams,
-    /// Label names.
-    Names,
-    /// Values of the label with this name.
-    Values(String),
-}
-
-impl Work {
-    /// Makes the nodes do the work without their caches.
-    pub(crate) fn uncached(self) -> Self {
-        match self {
-            Self::Part(part) => Self::Part(part.uncached()),
-            Self::Pass(part, pass) => Self::Pass(part.uncached(), pass),
-            other => other,
-        }
-    }
-
-    /// Returns the time range of the records that the scan needs.
-    pub(crate) fn range(&self) -> TimeRange {
-        match self {
-            Self::Part(part) | Self::Pass(part, _) => part.range(),
-            Self::Streams { range, .. } | Self::Spans(range, _) => *range,
-            Self::Volume(query) => query.range,
-            Self::Patterns(query) => query.range,
-            Self::Compare(comparison) => comparison.range(),
-            Self::Slots(query) => query.part.range(),
-            Self::Export(query) => query.part.range(),
-            Self::Experiment(scan) => scan.range,
-            Self::Quality(scan) => scan.range,
-            Self::CrossCheck(query) => query.range,
-            Self::News(query) => query.range,
-            Self::Suspects(query) => query.part.range(),
-        }
-    }
 }
 
 /// An answer to [`Ask::Survey`] or [`Ask::Scan`].
@@ -316,69 +208,6 @@ pub(crate) struct Report {
     pub(super) is_cut: bool,
 }
 
-/// What a scan has computed.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Outcome {
-    /// The result of [`Work::Part`] or [`Work::Pass`].
-    Partial(Partial),
-    /// The result of [`Work::Streams`] for [`Listing::Streams`].
-    Streams(Vec<Labels>),
-    /// The result of [`Work::Streams`] for label names or values.
-    Texts(Vec<String>),
-    /// The result of [`Work::Volume`].
-    Volume(Vec<VolumeSeries>),
-    /// The result of [`Work::Patterns`].
-    Patterns(PatternPart),
-    /// The result of [`Work::Compare`].
-    Samples(Samples),
-    /// The result of [`Work::Patterns`] if [`PatternsQuery::wants_levels`].
-    LevelPatterns(Vec<LevelPart>),
-    /// The counts or hashes of [`Work::Slots`].
-    Slots(Vec<Slot>),
-    /// The result of [`Work::Spans`].
-    Spans(Vec<Span>),
-    /// The result of [`Work::Export`].
-    Export(Exported),
-    /// The result of [`Work::Experiment`].
-    Experiment(Vec<Piece>),
-    /// The footprints of [`Work::News`] or [`Work::Suspects`].
-    Surveyed(Surveyed),
-    /// The result of [`Work::Quality`].
-    Quality(Vec<CasePiece>),
-    /// The result of [`Work::CrossCheck`].
-    CrossCheck(CheckAnswer),
-}
-
-impl Outcome {
-    /// Returns the approximate size in memory.
-    pub(super) fn size_bytes(&self) -> usize {
-        match self {
-            Self::Partial(partial) => partial.size_bytes(),
-            Self::Streams(list) => list.iter().map(labels_bytes).sum(),
-            Self::Texts(list) => list.iter().map(|text| text_bytes(text)).sum(),
-            Self::Volume(list) => list.iter().map(VolumeSeries::size_bytes).sum(),
-            Self::Patterns(part) => part.size_bytes(),
-            Self::Samples(samples) => samples.size_bytes(),
-            Self::LevelPatterns(list) => list.iter().map(LevelPart::size_bytes).sum(),
-            Self::Slots(list) => list.iter().map(Slot::size_bytes).sum(),
-            Self::Spans(list) => size_of_val(&list[..]),
-            Self::Export(exported) => exported.size_bytes(),
-            Self::Experiment(list) => list.iter().map(Piece::size_bytes).sum(),
-            Self::Quality(list) => list.iter().map(CasePiece::size_bytes).sum(),
-            Self::CrossCheck(answer) => answer.size_bytes(),
-            Self::Surveyed(surveyed) => surveyed.size_bytes(),
-        }
-    }
-}
-
-pub(super) fn text_bytes(text: &str) -> usize {
-    text.len() + 2 * size_of::<String>()
-}
-
-pub(super) fn labels_bytes(labels: &Labels) -> usize {
-    labels.iter().map(|(name, value)| name.len() + value.len() + 8).sum::<usize>() + 2 * size_of::<Labels>()
-}
-
 /// Encodes a request in `version`, which must be in [`Versions::PRESENT`].
 pub(crate) fn encode_ask(version: u8, ask: &Ask) -> Bytes {
     let mut ask = ask.clone();
@@ -437,8 +266,6 @@ const COMPRESSED_BYTES_MIN: usize = 64 << 10;
 const UNREADABLE: &str = "a node could not read its store: ";
 /// Like [`UNREADABLE`], from a node of release d39dcb6.
 const UNREADABLE_OF_FIRST_RELEASE: &str = "the store could not be read: ";
-/// The start of a query for patterns with their levels. Other nodes recognise this text, so it must not change.
-const WITH_LEVELS: &str = "# logmesh: patterns with levels\n";
 /// The message of a scan that has panicked.
 pub(super) const PANICKED: &str = "a scan failed with an internal error; see the log of the node that ran it";
 

@@ -1,14 +1,11 @@
 //! Splits the answers of nodes into frames of a limited size, and joins them again.
 
 use bytes::Bytes;
-use logmesh_analysis::miner::LevelPart;
 use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::version::Versions;
 use thiserror::Error;
 
-use super::{Answer, ArchiveNote, CasePiece, Outcome, Piece, Report, Scanned, labels_bytes, text_bytes};
-use crate::compared::Slot;
-use crate::volume::VolumeSeries;
+use super::{Answer, ArchiveNote, Outcome, Report, Scanned};
 
 /// Encodes an answer as frames. Splits a large answer into several of about `PART_BYTES` each, so that neither node
 /// needs the memory to encode or decode all of it at once.
@@ -70,23 +67,6 @@ pub(super) enum FrameKind {
 fn split(answer: Answer) -> Vec<Answer> {
     let Answer::Scanned(scanned) = answer else { return vec![answer] };
     let Scanned { outcome, damaged, unreadable: _, bytes, rows, rows_kept, blocks, report: _, note: _ } = *scanned;
-    let outcomes: Vec<Outcome> = match outcome {
-        Outcome::Partial(partial) => partial.split(PART_BYTES).into_iter().map(Outcome::Partial).collect(),
-        Outcome::Streams(list) => cut(list, labels_bytes).into_iter().map(Outcome::Streams).collect(),
-        Outcome::Texts(list) => cut(list, |text| text_bytes(text)).into_iter().map(Outcome::Texts).collect(),
-        Outcome::Volume(list) => cut(list, VolumeSeries::size_bytes).into_iter().map(Outcome::Volume).collect(),
-        Outcome::Patterns(part) => part.split(PART_BYTES).into_iter().map(Outcome::Patterns).collect(),
-        whole @ (Outcome::Samples(_) | Outcome::Export(_) | Outcome::Surveyed(_) | Outcome::CrossCheck(_)) => {
-            vec![whole]
-        }
-        Outcome::Slots(list) => cut(list, Slot::size_bytes).into_iter().map(Outcome::Slots).collect(),
-        Outcome::Experiment(list) => cut(list, Piece::size_bytes).into_iter().map(Outcome::Experiment).collect(),
-        Outcome::Quality(list) => cut(list, CasePiece::size_bytes).into_iter().map(Outcome::Quality).collect(),
-        Outcome::Spans(list) => cut(list, size_of_val).into_iter().map(Outcome::Spans).collect(),
-        Outcome::LevelPatterns(list) => {
-            cut(list, LevelPart::size_bytes).into_iter().map(Outcome::LevelPatterns).collect()
-        }
-    };
     let without_cost = |outcome| Scanned {
         outcome,
         damaged: Vec::new(),
@@ -98,27 +78,12 @@ fn split(answer: Answer) -> Vec<Answer> {
         report: None,
         note: None,
     };
-    let mut parts: Vec<Scanned> = outcomes.into_iter().map(without_cost).collect();
+    let mut parts: Vec<Scanned> = outcome.split().into_iter().map(without_cost).collect();
     if let Some(first) = parts.first_mut() {
         (first.damaged, first.bytes, first.rows) = (damaged, bytes, rows);
         (first.rows_kept, first.blocks) = (rows_kept, blocks);
     }
     parts.into_iter().map(|scanned| Answer::Scanned(Box::new(scanned))).collect()
-}
-
-/// Splits a list into parts of about [`PART_BYTES`]. Returns one empty part for an empty list.
-fn cut<T>(list: Vec<T>, bytes_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
-    let (mut parts, mut bytes) = (vec![Vec::new()], 0);
-    for item in list {
-        let more = bytes_of(&item);
-        if bytes > 0 && bytes + more > PART_BYTES {
-            parts.push(Vec::new());
-            bytes = 0;
-        }
-        bytes += more;
-        parts.last_mut().expect("the list of parts is never empty").push(item);
-    }
-    parts
 }
 
 /// Decodes answers from frames. Buffers at most [`codec::LARGE_BYTES_MAX`].
@@ -170,8 +135,6 @@ pub(crate) enum AnswerError {
     Malformed(#[from] DecodeError),
 }
 
-/// Approximate size of the parts of a large answer.
-const PART_BYTES: usize = 8 << 20;
 /// Maximum total size of a node's answers to one request. Larger results fail the query. The limits on results in
 /// memory are lower: `ENTRIES_BYTES_MAX`, `CELLS_MAX`, `PANES_MAX` and `VALUES_MAX` in `logmesh_logql`, and those of
 /// volumes and patterns.

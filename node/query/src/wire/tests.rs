@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use logmesh_logql::{Entry, Pane, QueryParams, SeriesLabels, SeriesPart, Summary};
+use logmesh_analysis::miner::PatternPart;
+use logmesh_logql::{Entry, Pane, Partial, Pass, QueryParams, SeriesLabels, SeriesPart, Summary};
 use logmesh_protocol::id::{Boot, JournalId};
+use logmesh_protocol::record::Labels;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Timestamp;
 
-use super::super::volume::{Grouping, VolumeCell};
+use super::super::volume::{Grouping, VolumeCell, VolumeQuery, VolumeSeries};
 use super::frames::{FrameKind, PIECE_BYTES};
 use super::*;
 
