@@ -188,7 +188,7 @@ impl Reading<'_> {
         while let Some(next) = listed.front().or(unlisted.front()) {
             // The caller refuses a query that has scanned too much.
             if has_enough(self.rest.work, &self.results.outcomes, next.window)
-                || limits.check_scanned(self.results.bytes).is_err()
+                || limits.check_scanned(self.results.read.bytes).is_err()
             {
                 break;
             }

@@ -10,20 +10,16 @@ mod pieces;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_api::explain::CacheUse;
 use logmesh_logql::{Cuts, Part};
-use logmesh_protocol::query::Selection;
-use logmesh_protocol::segment::SegmentId;
-use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_runtime::limits::{Limit, Readers};
+use logmesh_protocol::time::TimeRange;
+use logmesh_runtime::limits::Limit;
 use logmesh_runtime::metrics::CacheMetrics;
 use logmesh_runtime::recorder::RESERVED_TENANTS;
-use logmesh_store::Store;
-use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -32,7 +28,7 @@ use self::batches::Batches;
 use self::entries::{Entries, Entry, Habits, Key, Shape};
 use self::pieces::Choice;
 use super::mask::{Deleted, Masks};
-use super::run::run;
+use super::run::{Context, Selected, run};
 use super::tenants::Scope;
 use super::wire::{Scanned, Work};
 
@@ -43,20 +39,6 @@ pub struct Cache {
     entries: Mutex<Entries>,
     metrics: CacheMetrics,
 }
-
-/// The circumstances of a scan.
-pub(super) struct Context<'a> {
-    pub(super) store: &'a Store,
-    pub(super) scope: &'a Scope,
-    pub(super) masks: &'a Masks,
-    pub(super) cancelled: &'a Interrupt,
-    pub(super) readers: &'a Readers,
-    /// New records are expected near this time. It has no effect on the result.
-    pub(super) now: Timestamp,
-}
-
-/// The batches of a scan.
-type Selected = BTreeMap<SegmentId, Selection>;
 
 impl Cache {
     /// Returns a cache of this size. `masks` are the present deletions.
@@ -86,8 +68,8 @@ impl Cache {
 
     /// Like [`run`], but takes from the cache what it can.
     pub(super) fn run(&self, context: &Context<'_>, work: Work, selected: Selected) -> Result<Scanned, String> {
-        let Work::Part(part) = &work else { return context.run(work, selected) };
-        let Some(key) = self.key(context, part) else { return context.run(work, selected) };
+        let Work::Part(part) = &work else { return run(context, work, selected) };
+        let Some(key) = self.key(context, part) else { return run(context, work, selected) };
         let shape = Shape::of(part);
         let known = self.entries.lock().overlapping(key, shape.range);
         let previous = known.iter().find(|entry| entry.is_previous(&shape, &selected));
@@ -95,7 +77,7 @@ impl Cache {
         let replaced = previous.map(|entry| entry.number);
         // Most short scans cost less than their entries, so only one that has read many blocks uses the cache the next time.
         if previous.is_none() && shape.range.nanos() < SHORT_NANOS {
-            let scanned = context.run(work, selected)?;
+            let scanned = run(context, work, selected)?;
             // With a selector, the number of blocks could show that a hidden stream contains a word.
             if context.scope.shows_cost() && scanned.report.iter().any(|it| it.scan.blocks_read >= COSTLY_BLOCKS) {
                 self.insert(context, (key, None), Entry::new(shape, habits));
@@ -108,7 +90,7 @@ impl Cache {
             self.insert(context, (key, replaced), entry);
             return Ok(scanned);
         }
-        context.run(work, selected)
+        run(context, work, selected)
     }
 
     /// Returns the key of the entries that a scan may use, or `None` if it must not use the cache.
@@ -152,14 +134,14 @@ impl Cache {
         let limits = Cuts { bytes_max: self.entry_bytes_max(), groups_max: habits.groups_max(), ..Cuts::default() };
         let Some(cuts) = choice.cuts(limits).map(Arc::new) else { return Ok(None) };
         let work = Work::Part(part.clone().with_cuts(cuts.clone()));
-        let mut scanned = context.run(work, batches.selection(|first, last| cuts.scans(first, last)))?;
-        if !scanned.damaged.is_empty() || !scanned.unreadable.is_empty() {
+        let mut scanned = run(context, work, batches.selection(|first, last| cuts.scans(first, last)))?;
+        if !scanned.read.damaged.is_empty() || !scanned.read.unreadable.is_empty() {
             return Ok(None);
         }
         let report = scanned.report.get_or_insert_default();
         report.scan.cache = self.count_use(&cuts);
         report.streams = union(used.iter().map(|entry| &entry.streams).chain([&report.streams]));
-        let rows = used.iter().fold(scanned.rows_kept, |rows, entry| rows.saturating_add(entry.habits.rows));
+        let rows = used.iter().fold(scanned.read.rows_kept, |rows, entry| rows.saturating_add(entry.habits.rows));
         let empty = Entry::new(Shape::of(part), Habits { rows, ..habits });
         let entry = choice.into_pieces(&cuts).map(|pieces| {
             let (deletions, streams) = (context.deletions(range), report.streams.clone());
@@ -193,11 +175,6 @@ impl Cache {
 }
 
 impl Context<'_> {
-    /// Runs a scan without a cache.
-    fn run(&self, work: Work, selected: Selected) -> Result<Scanned, String> {
-        run(self.store, (self.scope, work), selected, (self.masks, self.cancelled), self.readers)
-    }
-
     /// Returns a hash of the deletions that apply to `range`.
     fn deletions(&self, range: TimeRange) -> [u8; 32] {
         let mut hasher = blake3::Hasher::new();

@@ -32,7 +32,7 @@ use super::pacing::{Moving, Pacer};
 use super::tenants::Reading;
 use super::unshared::Sharing;
 use super::wire::{
-    Answer, AnswerDecoder, AnswerError, ArchiveNote, Ask, Outcome, Scanned, encode_ask, is_fault_of_node,
+    Answer, AnswerDecoder, AnswerError, ArchiveNote, Ask, Outcome, ReadStats, Scanned, encode_ask, is_fault_of_node,
 };
 use crate::locked_out::LockedOut;
 
@@ -70,14 +70,8 @@ pub(super) struct ScanResults {
     pub(super) outcomes: Vec<Outcome>,
     /// Whether data may be missing, and why.
     pub(super) completeness: Completeness,
-    /// Bytes of lines and columns that were read.
-    pub(super) bytes: u64,
-    /// Rows that were read.
-    pub(super) rows: u64,
-    /// Rows that passed all filters.
-    pub(super) rows_kept: u64,
-    /// Sealed blocks that were decompressed.
-    pub(super) blocks: u64,
+    /// The cost of all scans.
+    pub(super) read: ReadStats,
     /// Whether a node has cut its listing.
     pub(super) is_cut: bool,
     /// Number of nodes that took part.
@@ -222,7 +216,7 @@ pub(super) struct Parts {
 impl Parts {
     /// Returns whether the node has read all its batches.
     fn is_whole(&self) -> bool {
-        self.parts.iter().all(|part| part.damaged.is_empty())
+        self.parts.iter().all(|part| part.read.damaged.is_empty())
     }
 }
 
@@ -320,15 +314,10 @@ impl ScanResults {
         self.explanation.add_node(scan);
         self.is_cut |= is_cut;
         self.sharing.add_scan(streams);
-        let mut unreadable = Vec::new();
         for scanned in parts {
-            self.bytes += scanned.bytes;
-            self.rows += scanned.rows;
-            self.rows_kept += scanned.rows_kept;
-            self.blocks += scanned.blocks;
+            self.read.add(scanned.read);
             self.outcomes.push(scanned.outcome);
-            unreadable.extend(scanned.damaged);
         }
-        unreadable
+        std::mem::take(&mut self.read.damaged)
     }
 }

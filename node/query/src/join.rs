@@ -61,7 +61,7 @@ impl QueryService {
             }
             let work = join.work(first, method, self.shard_bytes_max(method) as u64);
             let results = self.scan_with(scope, work, admitted).await?;
-            bytes += results.bytes;
+            bytes += results.read.bytes;
             self.limiter.readers(&scope.tenants).check_scanned(bytes)?;
             let outcomes = results.outcomes;
             let (end, added) = self.run_blocking(move || (join.add(method, outcomes), join)).await?;
@@ -78,8 +78,7 @@ impl QueryService {
             }
         }
         let completeness = completeness.expect("there is a pass");
-        self.metrics.queries.inc();
-        self.metrics.queries_incomplete.inc_by(u64::from(!completeness.complete));
+        self.note_query(&completeness);
         Ok(Evaluated { result: join, completeness, admitted })
     }
 

@@ -22,11 +22,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
 use tracing::warn;
 
 use super::admit::{Admitted, NoMemory};
-use super::cache::{Cache, Context};
+use super::cache::Cache;
 use super::compared::SavedChecks;
 use super::error::message_of;
 use super::feed::Feed;
 use super::mask::Deleted;
+use super::run::Context;
 use super::tenants::Scope;
 use super::turns::Turns;
 use super::wire::{Answer, ArchiveNote, ArchiveScan, Ask, PANICKED, Scan, Scanned, Work};
@@ -298,7 +299,7 @@ impl Local {
             Ok(scanned) => Scanned { note: Some(ArchiveNote::Faults(reader.faults())), ..scanned },
             Err(message) => return Answer::Failed(message),
         };
-        scanned.damaged.append(&mut scanned.unreadable);
+        scanned.read.damaged.append(&mut scanned.read.unreadable);
         let (requests, bytes) = reader.traffic().totals();
         scanned.report.get_or_insert_default().scan.archive = ArchiveTraffic { requests, bytes };
         Answer::Scanned(Box::new(scanned))
@@ -339,12 +340,12 @@ impl Local {
     /// Reports damaged batches to the state machine. Returns the answer, which also lists the batches that are missing
     /// from the result.
     async fn finish(&self, scan: LocalScan, mut scanned: Scanned) -> Answer {
-        self.report_damaged(&scanned.damaged).await;
-        let mut unread = std::mem::take(&mut scanned.damaged);
-        unread.append(&mut scanned.unreadable);
+        self.report_damaged(&scanned.read.damaged).await;
+        let mut unread = std::mem::take(&mut scanned.read.damaged);
+        unread.append(&mut scanned.read.unreadable);
         let missing = self.mesh.ask(move |replica, _| scan.finish(replica, unread)).await;
         let Some(missing) = missing.flatten() else { return Answer::Unvouched };
-        scanned.damaged = missing.into_iter().collect();
+        scanned.read.damaged = missing.into_iter().collect();
         Answer::Scanned(Box::new(scanned))
     }
 

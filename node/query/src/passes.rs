@@ -48,8 +48,8 @@ impl QueryService {
     ) -> Result<T, QueryError> {
         let scope = &Scope { reading: first.reading.clone(), ..scope.moving(Moving::Forbidden) };
         let (requests, mut requested) = mpsc::channel(1);
-        let (ScanResults { outcomes, admitted, mut bytes, repeated_in_parts, .. }, budget) =
-            (first, self.coordinator.admission.budget());
+        let ScanResults { outcomes, admitted, read, repeated_in_parts, .. } = first;
+        let (mut bytes, budget) = (read.bytes, self.coordinator.admission.budget());
         let repeated = repeated.into_iter().chain(repeated_in_parts).collect();
         let passes = Passes { outcomes, admitted, further: Vec::new(), repeated, budget, requests };
         let mut merged = std::pin::pin!(self.run_blocking(move || merge(passes)));
@@ -64,7 +64,7 @@ impl QueryService {
                 results = self.scan_with(scope, work, admitted) => results,
             };
             let _ = reply.send(results.and_then(|results| {
-                bytes += results.bytes;
+                bytes += results.read.bytes;
                 self.limiter.readers(&scope.tenants).check_scanned(bytes)?;
                 Ok(results)
             }));
@@ -110,7 +110,7 @@ impl Passes {
         let _ = self.requests.blocking_send(Request { pass, admitted, reply });
         let mut results = replied.blocking_recv().map_err(|_| QueryError::invalid(EvalError::Interrupted))??;
         self.admitted = results.admitted.take();
-        let partials = partials(std::mem::take(&mut results.outcomes)).collect();
+        let partials = partials(std::mem::take(&mut results.outcomes));
         self.further.push(results);
         Ok(partials)
     }
@@ -119,13 +119,12 @@ impl Passes {
 /// Merges the results of all nodes from one scan.
 pub(super) fn merged(plan: &Plan, outcomes: Vec<Outcome>) -> Result<Merge, EvalError> {
     let mut merge = Merge::new(plan);
-    partials(outcomes).try_for_each(|partial| merge.add(partial)).map(|()| merge)
+    partials(outcomes).into_iter().try_for_each(|partial| merge.add(partial)).map(|()| merge)
 }
 
-fn partials(outcomes: Vec<Outcome>) -> impl Iterator<Item = Partial> {
-    outcomes
-        .into_iter()
-        .filter_map(|outcome| if let Outcome::Partial(partial) = outcome { Some(partial) } else { None })
+pub(super) fn partials(outcomes: Vec<Outcome>) -> Vec<Partial> {
+    let partial = |outcome| if let Outcome::Partial(partial) = outcome { Some(partial) } else { None };
+    outcomes.into_iter().filter_map(partial).collect()
 }
 
 /// Maximum memory for the groups that a node sends in one answer: half the maximum size of the answer.

@@ -72,12 +72,12 @@ pub(super) async fn scan_with_repeated(
         let mut results = service.scan(&scope.moving(Moving::Compares), service.first_scan(part)).await?;
         if !results.sharing.is_possible() {
             compare_parts(service, scope, part, &mut results).await;
-            service.note_query(&results);
+            service.note_query(&results.completeness);
             return Ok((None, results));
         }
     }
     let (rows, results) = search_and_scan(service, scope, part, service.first_scan(part)).await?;
-    service.note_query(&results);
+    service.note_query(&results.completeness);
     service.unshared.set(key, part.is_metric() && !results.sharing.is_possible() && !results.reading.is_gathered);
     Ok((rows, results))
 }
@@ -243,8 +243,7 @@ fn has_old_nodes(service: &QueryService) -> bool {
 }
 
 fn partials(results: ScanResults) -> Vec<Partial> {
-    let partial = |outcome| if let Outcome::Partial(partial) = outcome { Some(partial) } else { None };
-    results.outcomes.into_iter().filter_map(partial).collect()
+    super::passes::partials(results.outcomes)
 }
 
 const TOO_MANY_REPEATED: &str =

@@ -37,17 +37,26 @@ use super::mask::{Masks, visible};
 use super::tenants::{Scope, Tagger};
 use super::unshared::ReadStreams;
 use super::volume::{VolumeMerge, VolumeQuery};
-use super::wire::{Listing, Outcome, PatternsQuery, Report, Scanned, Work, unreadable};
+use super::wire::{Listing, Outcome, PatternsQuery, ReadStats, Report, Scanned, Work, unreadable};
+
+/// The circumstances of a scan.
+pub(super) struct Context<'a> {
+    pub(super) store: &'a Store,
+    pub(super) scope: &'a Scope,
+    pub(super) masks: &'a Masks,
+    pub(super) cancelled: &'a Interrupt,
+    pub(super) readers: &'a Readers,
+    /// New records are expected near this time. It has no effect on the result.
+    pub(super) now: Timestamp,
+}
+
+/// The batches of a scan.
+pub(super) type Selected = BTreeMap<SegmentId, Selection>;
 
 /// Runs `work` for `scope` over the selected batches, without the records that `masks` hide. Fails soon after
 /// `cancelled` is raised, or when it has scanned more than `readers` may.
-pub(super) fn run(
-    store: &Store,
-    (Scope { tenants, selector, budget, .. }, work): (&Scope, Work),
-    selection: BTreeMap<SegmentId, Selection>,
-    (masks, cancelled): (&Masks, &Interrupt),
-    readers: &Readers,
-) -> Result<Scanned, String> {
+pub(super) fn run(context: &Context<'_>, work: Work, selection: Selected) -> Result<Scanned, String> {
+    let Context { store, scope: Scope { tenants, selector, budget, .. }, masks, cancelled, readers, now: _ } = *context;
     let ids: Vec<SegmentId> = selection.keys().copied().collect();
     let only = selection.into_iter().filter_map(|(segment, selected)| match selected {
         Selection::All => None,
@@ -122,6 +131,14 @@ struct RowRequest<'a> {
     counting: Option<&'a dyn Counting>,
 }
 
+impl<'a> RowRequest<'a> {
+    /// Requests all lines of the matching streams, the oldest first.
+    fn new(range: TimeRange, matches: &'a (dyn Fn(&Labels) -> bool + Sync)) -> Self {
+        let lines = LineText::Lines;
+        Self { range, matches, required: &[], tests: &[], condition: None, newest_first: false, lines, counting: None }
+    }
+}
+
 /// Requests each entry as a row of its own, but only once if a client has sent it several times.
 struct EachEntry;
 
@@ -154,39 +171,6 @@ enum Receiver<'a, 's> {
     Ordered(&'a mut Sink<'s>),
     /// With a test for the labels on which the sink and the request depend.
     Unordered(&'a SharedSink<'s>, &'a (dyn Fn(&str) -> bool + Sync)),
-}
-
-/// The cost of a scan, and the batches that it could not read.
-#[derive(Default)]
-struct ReadStats {
-    damaged: Vec<(SegmentId, SeqSet)>,
-    unreadable: Vec<(SegmentId, SeqSet)>,
-    bytes: u64,
-    rows: u64,
-    rows_kept: u64,
-    blocks: u64,
-}
-
-impl ReadStats {
-    fn with(self, outcome: Outcome) -> Scanned {
-        let Self { damaged, unreadable, bytes, rows, rows_kept, blocks } = self;
-        Scanned { outcome, damaged, unreadable, bytes, rows, rows_kept, blocks, report: None, note: None }
-    }
-
-    fn add(&mut self, other: Self) {
-        self.damaged.extend(other.damaged);
-        self.unreadable.extend(other.unreadable);
-        self.bytes += other.bytes;
-        self.rows += other.rows;
-        self.rows_kept += other.rows_kept;
-        self.blocks += other.blocks;
-    }
-
-    /// Adds the batches that the store could not read.
-    fn add_missing(&mut self, outcome: ScanOutcome) {
-        self.damaged.extend(outcome.damaged);
-        self.unreadable.extend(outcome.unreadable);
-    }
 }
 
 impl Run<'_> {
@@ -309,9 +293,7 @@ impl Run<'_> {
 
     /// Adds the outcome of a tenant's scan to `read`. Fails if the scan was cancelled or has exceeded its limit.
     fn account(&self, read: &mut ReadStats, scanned: ScanOutcome) -> Result<(), String> {
-        if self.cancelled.is_raised() {
-            return Err(interrupted());
-        }
+        self.check_cancelled()?;
         read.bytes += scanned.bytes_scanned;
         self.readers.check_scanned(read.bytes).map_err(|exceeded| exceeded.to_string())?;
         read.rows += scanned.rows_scanned;
@@ -382,6 +364,10 @@ impl Run<'_> {
         tagger.around(request, |request| scan(request, &tagger))
     }
 
+    fn check_cancelled(&self) -> Result<(), String> {
+        if self.cancelled.is_raised() { Err(EvalError::Interrupted.to_string()) } else { Ok(()) }
+    }
+
     fn may_read(&self, labels: &Labels) -> bool {
         self.selector.as_ref().is_none_or(|selector| selector.matches(labels))
     }
@@ -389,15 +375,12 @@ impl Run<'_> {
     fn volume(&self, query: &VolumeQuery) -> Result<Scanned, String> {
         let selector = query.selector.as_deref().map(parse_selector).transpose().map_err(|error| error.to_string())?;
         let sums = Mutex::new((VolumeMerge::new(query), self.budget.lease()));
+        let matches = |labels: &Labels| selector.as_ref().is_none_or(|selector| selector.matches(labels));
         let wanted = RowRequest {
-            range: query.range,
-            matches: &|labels| selector.as_ref().is_none_or(|selector| selector.matches(labels)),
             required: selector.as_ref().map(StreamMatcher::required).unwrap_or_default(),
-            condition: None,
-            tests: &[],
-            newest_first: false,
             lines: LineText::Lengths,
             counting: Some(query),
+            ..RowRequest::new(query.range, &matches)
         };
         let add = |rows: &Rows| {
             let (merge, lease) = &mut *sums.lock();
@@ -418,14 +401,9 @@ impl Run<'_> {
         let mut runner = runner.until(self.cancelled);
         let matches = |labels: &Labels| selector.matches(labels);
         let wanted = RowRequest {
-            range: query.range,
-            matches: &matches,
             required: selector.required(),
-            condition: None,
-            tests: &[],
-            newest_first: false,
-            lines: LineText::Lines,
             counting: Some(&EachEntry),
+            ..RowRequest::new(query.range, &matches)
         };
         let mut read = self.rows(&wanted, &mut |rows, _| {
             runner.add_rows(rows).map(|()| ControlFlow::Continue(())).map_err(|error| error.to_string())
@@ -442,16 +420,8 @@ impl Run<'_> {
         let (mut runner, scan) = SampleRunner::new(comparison, self.cancelled)?;
         let mut all = ReadStats::default();
         for range in comparison.ranges() {
-            let wanted = RowRequest {
-                range,
-                matches: &|labels| scan.matches(labels),
-                required: &[],
-                condition: None,
-                tests: &scan.line_tests(self.cancelled),
-                newest_first: false,
-                lines: LineText::Lines,
-                counting: None,
-            };
+            let matches = |labels: &Labels| scan.matches(labels);
+            let wanted = RowRequest { tests: &scan.line_tests(self.cancelled), ..RowRequest::new(range, &matches) };
             all.add(self.rows(&wanted, &mut |rows, _| {
                 runner.add_rows(rows, range).map(ControlFlow::Continue).map_err(|error| error.to_string())
             })?);
@@ -477,9 +447,7 @@ impl Run<'_> {
             let hiding = mask.as_ref().map(|mask| mask as &dyn Hiding);
             let choice = Choice { selectors: &selectors, allowed: self.selector.as_ref(), hiding };
             while let Some(ids) = take_windows(&mut rest, count) {
-                if self.cancelled.is_raised() {
-                    return Err(interrupted());
-                }
+                self.check_cancelled()?;
                 let ids = &if is_plain { found.add_indexed(self.store, request, choice, ids) } else { ids.to_vec() };
                 let (mut maybe_deleted, mut charged, mut met) = (BTreeSet::new(), lease.charge(found.size_bytes()), 1);
                 let mut add = |labels: &Labels, tagged: &Labels| {
@@ -518,10 +486,6 @@ fn take_windows<'a>(rest: &mut &'a [SegmentId], count: usize) -> Option<&'a [Seg
     let window = taken.last()?.window;
     let more = later.iter().take_while(|next| next.window == window).count();
     rest.split_off(..taken.len() + if count >= FIRST_SEGMENTS && more <= SEGMENTS_AT_ONCE { more } else { 0 })
-}
-
-fn interrupted() -> String {
-    EvalError::Interrupted.to_string()
 }
 
 /// Maximum threads that evaluate a metric query at the same time. Each can use the memory limits of a query. Further

@@ -139,13 +139,13 @@ impl QueryService {
     /// Like [`QueryService::scan`], but also counts the query in the metrics. If a query needs several scans, only one
     /// of them uses this method.
     pub(super) async fn scan_counted(&self, scope: &Scope, work: Work) -> Result<ScanResults, QueryError> {
-        self.scan(scope, work).await.inspect(|results| self.note_query(results))
+        self.scan(scope, work).await.inspect(|results| self.note_query(&results.completeness))
     }
 
     /// Counts a query in the metrics.
-    pub(super) fn note_query(&self, results: &ScanResults) {
+    pub(super) fn note_query(&self, completeness: &Completeness) {
         self.metrics.queries.inc();
-        self.metrics.queries_incomplete.inc_by(u64::from(!results.completeness.complete));
+        self.metrics.queries_incomplete.inc_by(u64::from(!completeness.complete));
     }
 
     /// Runs `work` for `scope` on all nodes that have its data.
@@ -172,7 +172,7 @@ impl QueryService {
             self.metrics.queries_refused.inc();
         }
         let mut results = results?;
-        self.limiter.readers(&scope.tenants).check_scanned(results.bytes)?;
+        self.limiter.readers(&scope.tenants).check_scanned(results.read.bytes)?;
         combine(&mut results.completeness, of_forwarders);
         name_missing(&mut results.completeness, &self.coordinator.seen.borrow());
         results.completeness.notices.extend(self.policies.retention().warnings(&scope.tenants, range));
@@ -229,13 +229,13 @@ impl Cost {
     /// Adds the cost of a scan.
     pub(super) fn add(&mut self, scope: &Scope, results: &ScanResults) {
         if scope.shows_cost() {
-            self.bytes += results.bytes;
-            self.rows += results.rows;
-            self.blocks += results.blocks;
+            self.bytes += results.read.bytes;
+            self.rows += results.read.rows;
+            self.blocks += results.read.blocks;
         } else {
-            self.rows += results.rows_kept;
+            self.rows += results.read.rows_kept;
         }
-        self.rows_kept += results.rows_kept;
+        self.rows_kept += results.read.rows_kept;
         self.explanation.add(&results.explanation);
         self.nodes = self.nodes.max(results.nodes);
     }

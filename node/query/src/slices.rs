@@ -217,7 +217,7 @@ impl<Q: Sliced> Slices<Q> {
         if self.progress.completeness.complete && !results.completeness.complete {
             self.service.metrics.queries_incomplete.inc();
         }
-        self.scanned_bytes += results.bytes;
+        self.scanned_bytes += results.read.bytes;
         self.progress.cost.add(&self.scope, results);
         combine(&mut self.progress.completeness, results.completeness.clone());
         self.readers.check_scanned(self.scanned_bytes)?;

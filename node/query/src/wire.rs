@@ -6,7 +6,7 @@ mod export;
 mod frames;
 mod join;
 mod tally;
-pub(crate) mod work;
+mod work;
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
 use logmesh_protocol::version::Versions;
-use logmesh_store::{Located, ReadError};
+use logmesh_store::{Located, ReadError, ScanOutcome};
 use serde::{Deserialize, Serialize};
 
 use super::compared::{SavedChecks, SentCheck};
@@ -159,7 +159,9 @@ impl Answer {
                 members.len() + answer.rows.len() + answer.damaged.len() <= SHORT_ROWS_MAX
             }
             Self::Scanned(scanned) => {
-                scanned.note.is_none() && scanned.damaged.is_empty() && scanned.outcome.size_bytes() <= SHORT_BYTES_MAX
+                scanned.note.is_none()
+                    && scanned.read.damaged.is_empty()
+                    && scanned.outcome.size_bytes() <= SHORT_BYTES_MAX
             }
             Self::Failed(_) | Self::Unvouched | Self::Report(_) | Self::OtherMembers => true,
             Self::Archive(_) => false,
@@ -173,6 +175,19 @@ impl Answer {
 pub struct Scanned {
     /// What the scan has computed.
     pub(crate) outcome: Outcome,
+    /// Its fields are encoded like fields of this struct.
+    pub(crate) read: ReadStats,
+    /// The node's report of the scan. It is sent as [`Answer::Report`].
+    #[serde(skip)]
+    pub(crate) report: Option<Report>,
+    /// It is sent as [`Answer::Archive`].
+    #[serde(skip)]
+    pub(crate) note: Option<ArchiveNote>,
+}
+
+/// The cost of a scan, and the batches that it could not read.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ReadStats {
     /// Batches that are missing from the result, because they are damaged, unreadable or gone.
     pub(crate) damaged: Vec<(SegmentId, SeqSet)>,
     /// Batches that could not be read but may be intact. Only the scanning node needs this distinction, so it adds them
@@ -187,12 +202,27 @@ pub struct Scanned {
     pub(crate) rows_kept: u64,
     /// Sealed blocks that were decompressed.
     pub(crate) blocks: u64,
-    /// The node's report of the scan. It is sent as [`Answer::Report`].
-    #[serde(skip)]
-    pub(crate) report: Option<Report>,
-    /// It is sent as [`Answer::Archive`].
-    #[serde(skip)]
-    pub(crate) note: Option<ArchiveNote>,
+}
+
+impl ReadStats {
+    pub(crate) fn with(self, outcome: Outcome) -> Scanned {
+        Scanned { outcome, read: self, report: None, note: None }
+    }
+
+    pub(crate) fn add(&mut self, other: Self) {
+        self.damaged.extend(other.damaged);
+        self.unreadable.extend(other.unreadable);
+        self.bytes += other.bytes;
+        self.rows += other.rows;
+        self.rows_kept += other.rows_kept;
+        self.blocks += other.blocks;
+    }
+
+    /// Adds the batches that the store could not read.
+    pub(crate) fn add_missing(&mut self, outcome: ScanOutcome) {
+        self.damaged.extend(outcome.damaged);
+        self.unreadable.extend(outcome.unreadable);
+    }
 }
 
 /// Everything that a node tells the coordinator about a scan, apart from the result.

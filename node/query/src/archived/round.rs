@@ -159,7 +159,7 @@ impl Reading<'_> {
         };
         let faults = if let Some(ArchiveNote::Faults(faults)) = parts.note.take() { faults } else { BTreeMap::new() };
         let mut unread: BTreeMap<SegmentId, SeqSet> = BTreeMap::new();
-        for (segment, seqs) in parts.parts.iter().flat_map(|part| &part.damaged) {
+        for (segment, seqs) in parts.parts.iter().flat_map(|part| &part.read.damaged) {
             let known = unread.entry(*segment).or_default();
             *known = known.union(seqs);
         }

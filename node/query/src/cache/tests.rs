@@ -1,16 +1,21 @@
 //! Compares scans with the cache to scans without it, and counts what they read.
 
+use std::collections::BTreeMap;
 use std::sync::mpsc;
 
 use bytes::Bytes;
 use logmesh_logql::{Budget, EvalError, Merge, Pass, Plan, QueryParams, parse, plan};
 use logmesh_protocol::deletion::{Deletion, DeletionTable};
 use logmesh_protocol::id::{Boot, JournalId, NodeId};
+use logmesh_protocol::query::Selection;
 use logmesh_protocol::record::{ChunkWriter, Labels};
-use logmesh_protocol::segment::Window;
+use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
+use logmesh_protocol::time::Timestamp;
 use logmesh_protocol::version::DiskFormat;
-use logmesh_store::{Append, Commit, Settings};
+use logmesh_runtime::limits::Readers;
+use logmesh_store::{Append, Commit, Settings, Store};
+use logmesh_template::Interrupt;
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_assert, prop_assert_eq};
 use proptest::prop_oneof;
@@ -259,7 +264,7 @@ impl<'a> World<'a> {
             let part = if let Some(budget) = &budget { part.for_pass(pass, budget.clone()) } else { part };
             let scanned =
                 cache.run(&context, Work::Part(part), selected.clone()).map_err(|_| EvalError::Interrupted)?;
-            blocks.get_or_insert(scanned.blocks);
+            blocks.get_or_insert(scanned.read.blocks);
             let Outcome::Partial(partial) = scanned.outcome else { panic!("a part has a partial result") };
             Ok(vec![partial])
         };

@@ -4,6 +4,7 @@ use logmesh_protocol::time::TimeRange;
 use logmesh_store::{Footprint, Store};
 
 use super::checks::{CrossCheck, Repeat, SavedChecks};
+use super::common_nanos;
 use super::footprints::Footprints;
 use super::messages::{Batches, FOOTPRINTS_MAX, SEGMENTS_MAX};
 
@@ -23,9 +24,7 @@ impl Checked {
             Footprint::of_times(u64::from(if tenants.len() > 1 { *tagged } else { *plain }), *first, *last)
         };
         for check in SavedChecks::read(store).windows(range).filter_map(|window| CrossCheck::read(store, window)) {
-            let Some(times) = check.range.filter(|times| times.start < range.end && range.start < times.end) else {
-                continue;
-            };
+            let Some(times) = check.range.filter(|times| common_nanos(*times, range) > 0) else { continue };
             let own = tenants.iter().filter_map(|tenant| check.repeats.get(tenant)).flatten();
             segments += check.batches.len();
             if segments > SEGMENTS_MAX || repeats.len() + own.clone().count() > REPEATS_MAX {

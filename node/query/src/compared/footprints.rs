@@ -69,7 +69,13 @@ impl Footprints {
 
     /// Returns the shortest range with all footprints, unless there is none.
     pub(crate) fn range(&self) -> Option<TimeRange> {
-        let (first, last) = (self.iter().map(|it| it.first).min()?, self.iter().map(|it| it.last).max()?);
+        self.range_with(&Self::default())
+    }
+
+    /// Returns the range of the union with `other`.
+    pub(crate) fn range_with(&self, other: &Self) -> Option<TimeRange> {
+        let all = self.iter().chain(other.iter());
+        let (first, last) = (all.clone().map(|it| it.first).min()?, all.map(|it| it.last).max()?);
         Some(TimeRange { start: Timestamp::from_nanos(first), end: Timestamp::from_nanos(last.saturating_add(1)) })
     }
 

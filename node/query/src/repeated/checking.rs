@@ -160,7 +160,7 @@ impl Checking<'_> {
         let scan = Ask::Scan(Box::new(Scan { tenants, work, own: None, assigned }));
         match self.service.coordinator.ask_once(node, scan).await {
             Some(Answer::Scanned(scanned)) => match *scanned {
-                Scanned { outcome: Outcome::CrossCheck(answer), damaged, .. } if damaged.is_empty() => Ok(answer),
+                Scanned { outcome: Outcome::CrossCheck(answer), read, .. } if read.damaged.is_empty() => Ok(answer),
                 Scanned { .. } => Err(failed("a node lacks batches")),
             },
             Some(Answer::Failed(why)) => Err(failed(&why)),

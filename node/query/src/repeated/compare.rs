@@ -119,7 +119,7 @@ impl Search<'_> {
         suspects: &Footprints,
         repeats: &Footprints,
     ) -> Result<Footprints, QueryError> {
-        let Some(range) = suspects.union(repeats).range() else { return Ok(Footprints::default()) };
+        let Some(range) = suspects.range_with(repeats) else { return Ok(Footprints::default()) };
         let (selector, precision, footprints_max) = (self.source.selector(), Precision::Streams, self.share_max());
         let query = NewsQuery { range, selector, known: Batches::new(), known_range: range, precision, footprints_max };
         let answers = surveyed(self.ask_further(Work::News(Box::new(query))).await?);

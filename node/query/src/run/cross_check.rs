@@ -13,7 +13,7 @@ use logmesh_protocol::seq_set::SeqSet;
 use logmesh_store::{Footprint, Hiding, NewsRequest, Precision, ReadError, ScanRequest, StreamRequest, Suspects};
 
 use super::footprints::visit;
-use super::{ReadStats, Run, interrupted};
+use super::{ReadStats, Run};
 use crate::compared::{Batches, CheckAnswer, CheckQuery, CheckStep, Footprints, SegmentKey, Stage};
 use crate::mask::Mask;
 use crate::tenants::tagged;
@@ -38,9 +38,7 @@ impl Run<'_> {
         let mut reader = Reader { run: self, query, erased, only, lists, answer, read };
         for segment in self.ids {
             let own = reader.read_segment(*segment, &suspects).map_err(unreadable)?;
-            if self.cancelled.is_raised() {
-                return Err(interrupted());
-            }
+            self.check_cancelled()?;
             if !own.is_empty() {
                 (overlaps, all) = (overlaps.union(&all.intersection(&own)), all.union(&own));
             }

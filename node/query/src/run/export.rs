@@ -21,23 +21,17 @@ use crate::wire::{ExportQuery, Exported, Outcome, PageQuery, Scanned, Values};
 
 impl Run<'_> {
     pub(super) fn export(&self, ExportQuery { part, tenant, page }: &ExportQuery) -> Result<Scanned, String> {
+        let matches = |labels: &_| part.matches(labels);
         let wanted = RowRequest {
-            range: part.range(),
-            matches: &|labels| part.matches(labels),
             required: &part.required(),
-            tests: &[],
-            condition: None,
-            newest_first: false,
             lines: LineText::Lengths,
-            counting: None,
+            ..RowRequest::new(part.range(), &matches)
         };
         let (exported, read) = match page {
             None => self.export_hours(tenant, &wanted),
             Some(page) => self.export_page((tenant, part), &wanted, page)?,
         };
-        if self.cancelled.is_raised() {
-            return Err(super::interrupted());
-        }
+        self.check_cancelled()?;
         self.readers.check_scanned(read.bytes).map_err(|exceeded| exceeded.to_string())?;
         Ok(read.with(Outcome::Export(exported)))
     }

@@ -27,15 +27,14 @@ impl Run<'_> {
             _ if !scan.needs_lines() => (LineText::Lengths, &counter.each_entry()),
             shorten => (shorten.map_or(LineText::Lines, LineText::Excerpts), &counter.each_entry()),
         };
+        let matches = |labels: &_| part.matches(labels);
         let wanted = RowRequest {
-            range: part.range(),
-            matches: &|labels| part.matches(labels),
             required: &part.required(),
             condition: Some(scan.condition()),
             tests: &scan.line_tests(self.cancelled),
-            newest_first: false,
             lines,
             counting: Some(counting),
+            ..RowRequest::new(part.range(), &matches)
         };
         let workers: [Mutex<Option<(FieldReader<KEYS>, W)>>; RUNNERS_MAX] = Default::default();
         let add = |rows: &Rows| {

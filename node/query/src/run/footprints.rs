@@ -12,7 +12,7 @@ use logmesh_protocol::seq_set::SeqSet;
 use logmesh_store::{Footprint, NewsRequest, ScanRequest, StreamRequest, Suspects};
 use parking_lot::Mutex;
 
-use super::{EachEntry, ReadStats, RowRequest, Run, STREAMS_MAX, interrupted};
+use super::{EachEntry, ReadStats, RowRequest, Run, STREAMS_MAX};
 use crate::compared::{FOOTPRINTS_MAX, Footprints, HASHES_MAX, NewsQuery, SegmentKey, Stage, Surveyed, SuspectQuery};
 use crate::tenants::Tagger;
 use crate::wire::{Outcome, Scanned, labels_bytes, unreadable};
@@ -74,9 +74,7 @@ impl Run<'_> {
                 footprints_max: query.footprints_max.min(FOOTPRINTS_MAX) as usize / self.tenants.len(),
                 is_cancelled: &|| self.cancelled.is_raised() || met.lock().failure.is_some(),
             });
-            if self.cancelled.is_raised() {
-                return Err(interrupted());
-            }
+            self.check_cancelled()?;
             met.lock().failure.take().map_or(Ok(()), Err)?;
             lists.extend(news.footprints);
             batches = Some(common(batches, news.batches));
@@ -94,15 +92,14 @@ impl Run<'_> {
         let scan = query.part.scan().map_err(|error| error.to_string())?;
         let is_suspect = |labels: &Labels| !suspects.of_stream(Repeated::hash_of_stream(labels)).is_empty();
         let each_entry: &dyn Counting = &EachEntry;
+        let matches = |labels: &_| query.part.matches(labels) && is_suspect(labels);
         let wanted = RowRequest {
-            range: query.part.range(),
-            matches: &|labels| query.part.matches(labels) && is_suspect(labels),
             required: &query.part.required(),
             tests: &scan.line_tests(self.cancelled),
             condition: Some(scan.condition()),
-            newest_first: false,
             lines: if query.stage == Stage::Times { LineText::Lengths } else { LineText::Lines },
             counting: Some(each_entry).filter(|_| query.stage == Stage::Entries),
+            ..RowRequest::new(query.part.range(), &matches)
         };
         if query.stage < Stage::Entries {
             return self.footprints(query, &wanted, suspects);

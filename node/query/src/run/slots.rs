@@ -17,15 +17,13 @@ impl Run<'_> {
     pub(super) fn slots(&self, query: &SlotQuery) -> Result<Scanned, String> {
         let scan = query.part.scan().map_err(|error| error.to_string())?;
         let is_shared = |labels: &Labels| query.streams.binary_search(&Repeated::hash_of_stream(labels)).is_ok();
+        let matches = |labels: &_| query.part.matches(labels) && is_shared(labels);
         let wanted = RowRequest {
-            range: query.part.range(),
-            matches: &|labels| query.part.matches(labels) && is_shared(labels),
             required: &query.part.required(),
             tests: &scan.line_tests(self.cancelled),
             condition: Some(scan.condition()),
-            newest_first: false,
-            lines: LineText::Lines,
             counting: Some(&EachEntry),
+            ..RowRequest::new(query.part.range(), &matches)
         };
         match &query.wanted {
             Wanted::Counts => self

@@ -5,7 +5,7 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::TimeRange;
 use logmesh_store::StreamRequest;
 
-use super::{ReadStats, Run, STREAMS_MAX, interrupted};
+use super::{ReadStats, Run, STREAMS_MAX};
 use crate::compared::{SPANS_MAX, Span};
 use crate::tenants::Tagger;
 use crate::wire::{Outcome, Scanned, unreadable};
@@ -15,9 +15,7 @@ impl Run<'_> {
     pub(super) fn spans(&self, range: TimeRange, selector: &str) -> Result<Scanned, String> {
         let (selector, mut spans) = (parse_selector(selector).map_err(|error| error.to_string())?, Vec::new());
         for (tenant, segment) in self.tenants.iter().flat_map(|tenant| self.ids.iter().map(move |id| (tenant, id))) {
-            if self.cancelled.is_raised() {
-                return Err(interrupted());
-            }
+            self.check_cancelled()?;
             let tagger = Tagger::new(tenant, self.tenants);
             let hash = |tagged: &Labels| selector.matches(tagged).then(|| Repeated::hash_of_stream(tagged));
             let request = StreamRequest { tenant, range, required: &tagger.stored(selector.required()) };

@@ -118,10 +118,10 @@ fn compare_times(
 fn over_store(store: &Store, segment: SegmentId, plan: &Plan) -> Option<Partial> {
     let (work, selection) = (Work::Part(plan.part().unwrap().clone()), [(segment, Selection::All)].into());
     let scope = super::Scope::new(vec!["t".to_owned()], None);
-    let scanned =
-        run(store, (&scope, work), selection, (&Masks::default(), &Interrupt::default()), &super::Readers::default())
-            .ok()?;
-    assert!(scanned.damaged.is_empty() && scanned.unreadable.is_empty());
+    let (masks, cancelled, readers) = &Default::default();
+    let context = Context { store, scope: &scope, masks, cancelled, readers, now: Default::default() };
+    let scanned = run(&context, work, selection).ok()?;
+    assert!(scanned.read.damaged.is_empty() && scanned.read.unreadable.is_empty());
     let Outcome::Partial(partial) = scanned.outcome else { panic!("a part has a partial result") };
     Some(partial)
 }

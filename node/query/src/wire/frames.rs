@@ -66,24 +66,9 @@ pub(super) enum FrameKind {
 /// Splits a large answer. Only the first part has the cost of the scan and the damaged batches.
 fn split(answer: Answer) -> Vec<Answer> {
     let Answer::Scanned(scanned) = answer else { return vec![answer] };
-    let Scanned { outcome, damaged, unreadable: _, bytes, rows, rows_kept, blocks, report: _, note: _ } = *scanned;
-    let without_cost = |outcome| Scanned {
-        outcome,
-        damaged: Vec::new(),
-        unreadable: Vec::new(),
-        bytes: 0,
-        rows: 0,
-        rows_kept: 0,
-        blocks: 0,
-        report: None,
-        note: None,
-    };
-    let mut parts: Vec<Scanned> = outcome.split().into_iter().map(without_cost).collect();
-    if let Some(first) = parts.first_mut() {
-        (first.damaged, first.bytes, first.rows) = (damaged, bytes, rows);
-        (first.rows_kept, first.blocks) = (rows_kept, blocks);
-    }
-    parts.into_iter().map(|scanned| Answer::Scanned(Box::new(scanned))).collect()
+    let Scanned { outcome, mut read, report: _, note: _ } = *scanned;
+    let part = |outcome| Answer::Scanned(Box::new(std::mem::take(&mut read).with(outcome)));
+    outcome.split().into_iter().map(part).collect()
 }
 
 /// Decodes answers from frames. Buffers at most [`codec::LARGE_BYTES_MAX`].

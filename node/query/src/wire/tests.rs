@@ -17,12 +17,7 @@ use super::*;
 fn scanned(outcome: Outcome) -> Answer {
     Answer::Scanned(Box::new(Scanned {
         outcome,
-        damaged: Vec::new(),
-        unreadable: Vec::new(),
-        bytes: 7,
-        rows: 6,
-        rows_kept: 5,
-        blocks: 4,
+        read: ReadStats { damaged: Vec::new(), unreadable: Vec::new(), bytes: 7, rows: 6, rows_kept: 5, blocks: 4 },
         report: Some(Default::default()),
         note: None,
     }))
@@ -174,7 +169,7 @@ fn large_metric_results_are_split_without_loss() {
     let sent: Vec<SeriesPart> = (0..800).map(series).collect();
     let parts = encode_and_decode(scanned(Outcome::Partial(Partial::Metric { leaves: vec![sent.clone()] })));
     assert!(parts.len() > 8, "{}", parts.len());
-    assert_eq!(parts.iter().map(|part| part.rows).sum::<u64>(), 6);
+    assert_eq!(parts.iter().map(|part| part.read.rows).sum::<u64>(), 6);
     let mut arrived = Vec::new();
     for part in parts {
         let Outcome::Partial(Partial::Metric { leaves }) = part.outcome else { panic!("a metric result was sent") };

@@ -255,20 +255,16 @@ impl Outcome {
     pub(super) fn split(self) -> Vec<Self> {
         match self {
             Self::Partial(partial) => partial.split(PART_BYTES).into_iter().map(Self::Partial).collect(),
-            Self::Streams(list) => cut(list, labels_bytes).into_iter().map(Self::Streams).collect(),
-            Self::Texts(list) => cut(list, |text| text_bytes(text)).into_iter().map(Self::Texts).collect(),
-            Self::Volume(list) => cut(list, VolumeSeries::size_bytes).into_iter().map(Self::Volume).collect(),
+            Self::Streams(list) => cut(list, labels_bytes, Self::Streams),
+            Self::Texts(list) => cut(list, |text| text_bytes(text), Self::Texts),
+            Self::Volume(list) => cut(list, VolumeSeries::size_bytes, Self::Volume),
             Self::Patterns(part) => part.split(PART_BYTES).into_iter().map(Self::Patterns).collect(),
-            whole @ (Self::Samples(_) | Self::Export(_) | Self::Surveyed(_) | Self::CrossCheck(_)) => {
-                vec![whole]
-            }
-            Self::Slots(list) => cut(list, Slot::size_bytes).into_iter().map(Self::Slots).collect(),
-            Self::Experiment(list) => cut(list, Piece::size_bytes).into_iter().map(Self::Experiment).collect(),
-            Self::Quality(list) => cut(list, CasePiece::size_bytes).into_iter().map(Self::Quality).collect(),
-            Self::Spans(list) => cut(list, size_of_val).into_iter().map(Self::Spans).collect(),
-            Self::LevelPatterns(list) => {
-                cut(list, LevelPart::size_bytes).into_iter().map(Self::LevelPatterns).collect()
-            }
+            Self::Samples(_) | Self::Export(_) | Self::Surveyed(_) | Self::CrossCheck(_) => vec![self],
+            Self::Slots(list) => cut(list, Slot::size_bytes, Self::Slots),
+            Self::Experiment(list) => cut(list, Piece::size_bytes, Self::Experiment),
+            Self::Quality(list) => cut(list, CasePiece::size_bytes, Self::Quality),
+            Self::Spans(list) => cut(list, size_of_val, Self::Spans),
+            Self::LevelPatterns(list) => cut(list, LevelPart::size_bytes, Self::LevelPatterns),
         }
     }
 }
@@ -282,7 +278,7 @@ pub(crate) fn labels_bytes(labels: &Labels) -> usize {
 }
 
 /// Splits a list into parts of about [`PART_BYTES`]. Returns one empty part for an empty list.
-fn cut<T>(list: Vec<T>, bytes_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+fn cut<T>(list: Vec<T>, bytes_of: impl Fn(&T) -> usize, outcome: fn(Vec<T>) -> Outcome) -> Vec<Outcome> {
     let (mut parts, mut bytes) = (vec![Vec::new()], 0);
     for item in list {
         let more = bytes_of(&item);
@@ -293,7 +289,7 @@ fn cut<T>(list: Vec<T>, bytes_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
         bytes += more;
         parts.last_mut().expect("the list of parts is never empty").push(item);
     }
-    parts
+    parts.into_iter().map(outcome).collect()
 }
 
 /// Approximate size of the parts of a large answer.

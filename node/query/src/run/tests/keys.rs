@@ -7,9 +7,8 @@ use logmesh_protocol::query::Selection;
 use logmesh_protocol::record::put_metadata;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_store::Store;
-use logmesh_template::Interrupt;
 
-use super::super::{Masks, Outcome, Readers, Scope, Work, run};
+use super::super::{Context, Outcome, Scope, Work, run};
 use super::{Record, append, open_store, over_rows, plain_rows, result, segment};
 
 #[test]
@@ -38,8 +37,9 @@ pub(super) fn in_passes(store: &Store, segment: SegmentId, plan: &Plan, bytes: u
     let mut scan = |pass| {
         let work = Work::Part(plan.part().unwrap().clone().for_pass(pass, budget.clone()));
         let (scope, selection) = (Scope::new(vec!["t".to_owned()], None), [(segment, Selection::All)].into());
-        let scanned =
-            run(store, (&scope, work), selection, (&Masks::default(), &Interrupt::default()), &Readers::default());
+        let (masks, cancelled, readers) = &Default::default();
+        let context = Context { store, scope: &scope, masks, cancelled, readers, now: Default::default() };
+        let scanned = run(&context, work, selection);
         let Outcome::Partial(partial) = scanned.unwrap().outcome else { panic!("a part has a partial result") };
         Ok(vec![partial])
     };
