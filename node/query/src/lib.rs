@@ -84,3 +84,6 @@ pub use volume::{Grouping, VolumeCell, VolumeQuery, VolumeSeries};
 pub use wire::{Answer, Ask, Follow, PageQuery, PatternsQuery, Values, encode_answer, progress, receive_ask};
 pub use words::WordSearch;
 pub use workers::wait_for_searches;
+
+#[cfg(test)]
+mod tests;

@@ -240,6 +240,3 @@ impl Cost {
         self.nodes = self.nodes.max(results.nodes);
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use logmesh_gossip::{Gossip, Secret};
 use logmesh_logql::{Budget, Direction, QueryParams, QueryResult, parse};
@@ -16,14 +17,17 @@ use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{Instant, Now, TimeRange, Timestamp};
 use logmesh_runtime::announce::{Seen, WORDS};
-use logmesh_runtime::mesh::{Command, Mesh};
+use logmesh_runtime::limits::Limiter;
+use logmesh_runtime::mesh::{Command, Join, Mesh};
+use logmesh_runtime::metrics::Metrics;
+use logmesh_runtime::policies::Policies;
 use logmesh_runtime::shared_settings::SharedSettings;
 use logmesh_store::damage::{Target, flip};
 use logmesh_store::{Append, Commit, Store};
 use tempfile::TempDir;
+use tokio::sync::watch;
 
-use super::super::wire::{Answer, decode_ask, encode_answer};
-use super::super::{Admission, Deleted, Local, Sliced, Slices, Tally};
+use super::wire::decode_ask;
 use super::*;
 
 #[tokio::test]
