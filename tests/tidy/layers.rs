@@ -1,65 +1,56 @@
-//! Keeps the modules of the store in layers, so that they form no cycle.
+//! Keeps the modules of some crates in layers, so that they form no cycle.
 
 use std::collections::BTreeSet;
 
-use super::{imports, module_files, read, read_path, root};
+use super::{imports, module_files, read, read_path, root, within};
 
-#[test]
-fn all_modules_of_the_store_have_a_layer() {
-    let lib = read("node/store/src/lib.rs");
-    let declared = lib.lines().filter_map(|line| line.trim_start_matches("pub ").strip_prefix("mod "));
-    let mut declared: Vec<&str> =
-        declared.map(|rest| rest.trim_end_matches([';', '{', ' '])).filter(|name| *name != "tests").collect();
-    let mut listed: Vec<&str> = modules().map(|(_, module)| module).collect();
-    declared.sort_unstable();
-    listed.sort_unstable();
-    assert_eq!(declared, listed, "each module of the store needs one place in LAYERS");
+/// A crate whose modules have layers.
+struct Layered {
+    /// The directory with its manifest. If it has a README, a table there must list the layers.
+    path: &'static str,
+    layers: Layers,
+    /// The types to which several modules add methods.
+    shared_types: &'static [&'static str],
+    /// Minimum number of their methods. With fewer, the search for them is broken.
+    methods_min: usize,
 }
 
+/// The layers with their modules, the lowest first. A module may use only those before it.
+type Layers = &'static [(&'static str, &'static str)];
+
 #[test]
-fn the_readme_of_the_store_lists_its_layers() {
-    let readme = read("node/store/README.md");
-    for (layer, _) in LAYERS {
-        assert!(readme.contains(&format!("\n| {layer} | ")), "node/store/README.md lacks the layer {layer}");
+fn all_modules_have_a_layer() {
+    for Layered { path, layers, .. } in CRATES {
+        let lib = read(&format!("{path}/src/lib.rs"));
+        let items = lib.lines().map(|line| line.trim_start_matches("pub ").trim_start_matches("pub(crate) "));
+        let declared = items.filter_map(|item| item.strip_prefix("mod "));
+        let mut declared: Vec<&str> =
+            declared.map(|rest| rest.trim_end_matches([';', '{', ' '])).filter(|name| *name != "tests").collect();
+        let mut listed: Vec<&str> = modules(layers).map(|(_, module)| module).collect();
+        declared.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(declared, listed, "each module of {path} needs one place in its layers");
     }
 }
 
 #[test]
-fn modules_of_the_store_import_only_lower_modules() {
-    let mut allowed = BTreeSet::new();
-    for (layer, module) in modules() {
-        allowed.insert(module);
-        for file in module_files(SOURCES, module) {
-            let depth = file.strip_prefix(root().join(SOURCES)).expect("the file belongs to the store").iter().count();
-            for used in imports::used_modules(&read_path(&file), depth) {
-                assert!(
-                    allowed.contains(used.as_str()),
-                    "{} ({layer}) uses crate::{used}, which is not a module before it in LAYERS",
-                    file.display()
-                );
-            }
+fn readmes_list_the_layers() {
+    for Layered { path, layers, .. } in CRATES.iter().filter(|it| root().join(it.path).join("README.md").exists()) {
+        let readme = read(&format!("{path}/README.md"));
+        for (layer, _) in *layers {
+            assert!(readme.contains(&format!("\n| {layer} | ")), "{path}/README.md lacks the layer {layer}");
         }
     }
 }
 
-/// A call of a method needs no import of the module with its `impl`. This test recognises calls by the name of the
-/// receiver: `self`, or the name of the type in lower case.
 #[test]
-fn modules_of_the_store_call_no_methods_of_higher_modules() {
-    let (mut lower, mut checked) = (Vec::<(&str, String)>::new(), 0);
-    for (_, module) in modules() {
-        let text: String = module_files(SOURCES, module).iter().map(|file| read_path(file)).collect();
-        for owner in SHARED_TYPES {
-            for method in impl_blocks(&text, owner).flat_map(methods) {
-                for (caller, code) in &lower {
-                    assert!(!calls(code, owner, method), "{caller} calls {owner}::{method} of the higher {module}");
-                }
-                checked += 1;
-            }
-        }
-        lower.push((module, text));
-    }
-    assert!(checked > 50, "only {checked} methods were found");
+fn modules_import_only_lower_modules() {
+    CRATES.iter().for_each(check_imports);
+}
+
+#[test]
+fn modules_call_no_methods_of_higher_modules() {
+    CRATES.iter().for_each(check_calls);
 }
 
 #[test]
@@ -75,13 +66,52 @@ fn calls_of_methods_are_found() {
     ] {
         assert_eq!(calls(text, "Db", "pack"), expected, "{text}");
     }
+    assert!(calls("self.service.scan()", "QueryService", "scan"));
     let text = "\nimpl<'a> Db<'a> {\n    pub(crate) fn a() {}\n    fn b<T>() {}\n}\n\nimpl Dbs {\n    fn c() {}\n}\n";
     assert_eq!(Vec::from_iter(impl_blocks(text, "Db").flat_map(methods)), ["a", "b"]);
 }
 
+fn check_imports(Layered { path, layers, .. }: &Layered) {
+    let sources = format!("{path}/src");
+    let mut allowed = BTreeSet::new();
+    for (layer, module) in modules(layers) {
+        allowed.insert(module);
+        for file in module_files(&sources, module) {
+            let depth = within(&sources, &file).iter().count();
+            for used in imports::used_modules(&read_path(&file), depth) {
+                assert!(
+                    allowed.contains(used.as_str()),
+                    "{} ({layer}) uses crate::{used}, which is not a module before it in the layers",
+                    file.display()
+                );
+            }
+        }
+    }
+}
+
+/// A call of a method needs no import of the module with its `impl`. This check recognises calls by the name of the
+/// receiver: `self`, or the last word of the type's name in lower case.
+fn check_calls(Layered { path, layers, shared_types, methods_min }: &Layered) {
+    let sources = format!("{path}/src");
+    let (mut lower, mut checked) = (Vec::<(&str, String)>::new(), 0);
+    for (_, module) in modules(layers) {
+        let text: String = module_files(&sources, module).iter().map(|file| read_path(file)).collect();
+        for owner in *shared_types {
+            for method in impl_blocks(&text, owner).flat_map(methods) {
+                for (caller, code) in &lower {
+                    assert!(!calls(code, owner, method), "{caller} calls {owner}::{method} of the higher {module}");
+                }
+                checked += 1;
+            }
+        }
+        lower.push((module, text));
+    }
+    assert!(checked >= *methods_min, "only {checked} methods were found in {path}");
+}
+
 /// Returns all modules with their layers, the lowest first.
-fn modules() -> impl Iterator<Item = (&'static str, &'static str)> {
-    LAYERS.iter().flat_map(|(layer, modules)| modules.split_whitespace().map(move |module| (*layer, module)))
+fn modules(layers: Layers) -> impl Iterator<Item = (&'static str, &'static str)> {
+    layers.iter().flat_map(|(layer, modules)| modules.split_whitespace().map(move |module| (*layer, module)))
 }
 
 /// Returns the bodies of all `impl` blocks for `owner`. Relies on the layout of rustfmt.
@@ -104,17 +134,25 @@ fn calls(text: &str, owner: &str, method: &str) -> bool {
         let joined = || text.lines().map(str::trim).filter(|line| !line.starts_with("//")).collect::<String>();
         text.contains(&format!(".{method}(")) && joined().contains(&format!("{receiver}.{method}("))
     };
-    let (name, path) = (owner.to_lowercase(), format!("{owner}::{method}"));
+    let last_word = &owner[owner.rfind(char::is_uppercase).unwrap_or(0)..];
+    let (name, path) = (last_word.to_lowercase(), format!("{owner}::{method}"));
     has_call(text, &name)
         || has_call(text, &format!("{name}()"))
         || impl_blocks(text, owner).any(|block| has_call(block, "self"))
         || text.contains(&path) && super::uses(text, &path)
 }
 
-const SOURCES: &str = "node/store/src";
+const CRATES: &[Layered] = &[
+    Layered { path: "node/store", layers: STORE, shared_types: &["Db", "View", "Store"], methods_min: 51 },
+    Layered {
+        path: "node/query",
+        layers: QUERY,
+        shared_types: &["Coordinator", "Local", "QueryService", "ScanResults"],
+        methods_min: 80,
+    },
+];
 
-/// The layers with their modules, the lowest first. A module may use only those before it.
-const LAYERS: &[(&str, &str)] = &[
+const STORE: Layers = &[
     ("basics", "settings cores reads stats keys options directory disk error"),
     (
         "encoding",
@@ -131,5 +169,15 @@ const LAYERS: &[(&str, &str)] = &[
     ("interface", "store tenants gather restore damage"),
 ];
 
-/// The types to which several modules add methods.
-const SHARED_TYPES: [&str; 3] = ["Db", "View", "Store"];
+const QUERY: Layers = &[
+    ("basics", "error completeness admit turns locked_out fields volume"),
+    ("state", "mask archive feed pacing compared matched baselines saved_fields"),
+    ("requests", "wire older tenants unshared explain listing"),
+    ("node", "effort workers run cache local"),
+    ("mesh", "coordinate archived drive tail"),
+    ("service", "horizon service passes repeated slices"),
+    (
+        "queries",
+        "evaluate fitting overview counts largest line grafana costs matching words drift export join experiment quality",
+    ),
+];
