@@ -16,11 +16,7 @@ fn files_are_read_through_the_decoder() {
         let is_read = |line: &&str| reads.is_match(line) && !HARMLESS.iter().any(|part| line.contains(part));
         let Some(line) = code.lines().find(is_read).filter(|_| is_product) else { continue };
         let is_listed = READERS.iter().any(|(path, _)| name.starts_with(path));
-        assert!(
-            is_listed,
-            "node/{name} has `{}`; use read_file, read_all or Splitter of logmesh_text",
-            line.trim()
-        );
+        assert!(is_listed, "node/{name} has `{}`; use read_file, read_all or Splitter of logmesh_text", line.trim());
         readers.push(name);
     }
     for (path, why) in READERS {

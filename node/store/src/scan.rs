@@ -256,7 +256,8 @@ impl Scan<'_> {
         };
         planner.compared.write().clear();
         // One window can take long, so the other cores do not wait for it.
-        in_order(Pace::Cores { alone: Duration::ZERO }, &windows, &work, &mut |_, (flow, found)| {
+        let pace = Pace::Cores { alone: Duration::ZERO, if_slow: in_order::SLOW_INDEX_THREADS };
+        in_order(pace, &windows, &work, &mut |_, (flow, found)| {
             narrowed.extend(found.segments);
             times.extend(found.times);
             planner.compared.write().extend(found.compared);

@@ -28,9 +28,9 @@ pub(crate) fn in_order<T: Sync, R: Send>(
     let work = |item| on_core(|| work(item));
     let mut sink = |at, result| on_core(|| sink(at, result));
     let (began, on_disk, mut next) = (Instant::now(), cores::time_on_disk(), 0);
-    let (alone, threads) = match pace {
-        Pace::Cores { alone } => (Some(alone).filter(|alone| !alone.is_zero()), cores::count()),
-        Pace::Waiting { threads } => (None, threads.max(cores::count())),
+    let (alone, threads, if_slow) = match pace {
+        Pace::Cores { alone, if_slow } => (Some(alone).filter(|alone| !alone.is_zero()), cores::count(), if_slow),
+        Pace::Waiting { threads } => (None, threads.max(cores::count()), 0),
     };
     let is_alone = |next| next + 1 == items.len() || alone.is_some_and(|alone| next == 0 || began.elapsed() < alone);
     while next < items.len() && is_alone(next) {
@@ -48,11 +48,11 @@ pub(crate) fn in_order<T: Sync, R: Send>(
         let (_stop, queue, lowers_at) = (Stop(&queue), &queue, cores::lowers_at());
         let (mut running, most) = (1, if cores::has_core() { 1 } else { items.len() - next });
         (next..items.len()).try_for_each(|at| {
-            let is_slow = running < BLOCK_THREADS && (cores::time_on_disk() - on_disk) * 3 > began.elapsed();
+            let is_slow = running < if_slow && (cores::time_on_disk() - on_disk) * 3 > began.elapsed();
             if is_slow {
                 queue.state.lock().is_slow = true;
             }
-            while running < most.min(if is_slow { threads.max(BLOCK_THREADS) } else { threads }) {
+            while running < most.min(if is_slow { threads.max(if_slow) } else { threads }) {
                 // If a thread cannot start, the others do its work.
                 let _ = thread::Builder::new().name("scan".to_owned()).spawn_scoped(scope, move || {
                     let (((), reads), mut all) = (Reads::of(|| queue.help(lowers_at)), helped.lock());
@@ -71,7 +71,8 @@ pub(crate) fn in_order<T: Sync, R: Send>(
 #[derive(Clone, Copy)]
 pub(crate) enum Pace {
     /// One for each core, after the calling thread has worked alone for this time, and on one item unless it is zero.
-    Cores { alone: Duration },
+    /// `if_slow` threads read from a slow disk.
+    Cores { alone: Duration, if_slow: usize },
     /// This many, or fewer if other calls run, because the threads mostly wait for the network.
     Waiting { threads: usize },
 }
@@ -79,12 +80,15 @@ pub(crate) enum Pace {
 impl Pace {
     /// Returns the pace for reading the headers and indexes of a view.
     pub(crate) fn of_indexes(view: &View<'_>) -> Self {
-        view.foreign().map_or(Self::Cores { alone: ALONE }, |_| Self::Waiting { threads: INDEX_THREADS })
+        view.foreign().map_or(Self::Cores { alone: ALONE, if_slow: SLOW_INDEX_THREADS }, |_| Self::Waiting {
+            threads: INDEX_THREADS,
+        })
     }
 
     /// Returns the pace for reading the blocks of a view.
     pub(crate) fn of_blocks(view: &View<'_>, alone: Duration) -> Self {
-        view.foreign().map_or(Self::Cores { alone }, |_| Self::Waiting { threads: BLOCK_THREADS })
+        view.foreign()
+            .map_or(Self::Cores { alone, if_slow: BLOCK_THREADS }, |_| Self::Waiting { threads: BLOCK_THREADS })
     }
 
     /// Returns how many small items a thread takes at a time, if a core should take `most`.
@@ -106,7 +110,14 @@ impl Pace {
     /// Returns for how many items a call may have results or running work. Each can have the size of a block.
     fn results_max(self, is_slow: bool) -> usize {
         let calls = self.calls().load(Ordering::Relaxed).max(1);
-        let most = (cores::count() + RESULTS_AHEAD).max(if is_slow { BLOCK_THREADS } else { 0 });
+        let threads = if let Self::Cores { if_slow, .. } = self
+            && is_slow
+        {
+            if_slow
+        } else {
+            0
+        };
+        let most = cores::count().max(threads) + RESULTS_AHEAD;
         match self {
             Self::Cores { .. } => (2 * most).div_ceil(calls).min(most),
             Self::Waiting { threads } => threads.max(most).div_ceil(calls),
@@ -187,6 +198,8 @@ static CALLS: AtomicUsize = AtomicUsize::new(0);
 static WAITING_CALLS: AtomicUsize = AtomicUsize::new(0);
 /// Number of threads that read the headers and indexes of objects. A guess.
 const INDEX_THREADS: usize = 32;
+/// Number of threads that read headers and indexes from a slow disk.
+pub(crate) const SLOW_INDEX_THREADS: usize = 16;
 /// Number of threads that read the blocks of objects, or from a slow disk. Each needs the memory of a block.
 const BLOCK_THREADS: usize = 8;
 /// How long the calling thread works alone. Starting a thread takes about half as long.
@@ -202,7 +215,7 @@ mod tests {
 
     use super::*;
 
-    const PACE: Pace = Pace::Cores { alone: ALONE };
+    const PACE: Pace = Pace::Cores { alone: ALONE, if_slow: BLOCK_THREADS };
 
     #[test]
     fn results_arrive_in_order_until_the_sink_breaks() {

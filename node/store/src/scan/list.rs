@@ -70,12 +70,19 @@ pub(super) fn beyond_indexes(
     segments: &[SegmentId],
     mut answer: impl FnMut(&mut WindowIndex<'_>, &[SegmentId]) -> Option<()>,
 ) -> Vec<SegmentId> {
-    let mut rest = Vec::new();
-    for same in ordered(segments, &request.range, false).chunk_by(|one, other| one.window == other.window) {
-        let mut index = view.window_index(same[0].window, request.tenant);
-        index.take_if(|index| answer(index, same).is_none());
-        rest.extend(same.iter().filter(|segment| !index.as_ref().is_some_and(|index| index.cover.has(segment))));
-    }
+    let (mut rest, mut answered) = (ordered(segments, &request.range, false), Vec::<SegmentId>::new());
+    let windows = rest.chunk_by(|one, other| one.window == other.window);
+    let windows = Vec::from_iter(windows.filter(|same| view.may_have_index(same[0].window)));
+    let open = |same: &&[SegmentId]| view.window_index(same[0].window, request.tenant);
+    _ = in_order(Pace::of_indexes(view), &windows, &open, &mut |at, index| {
+        if let Some(mut index) = index
+            && answer(&mut index, windows[at]).is_some()
+        {
+            answered.extend(windows[at].iter().filter(|segment| index.cover.has(segment)));
+        }
+        ControlFlow::Continue(())
+    });
+    rest.retain(|segment| answered.binary_search(segment).is_err());
     rest
 }
 
