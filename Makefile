@@ -72,10 +72,10 @@ setup-tests: ## install the programs that the tests use
 
 build-tests: setup-tests ## compile all tests
 	@mkdir -p $(TARGET)/tmp
-	cargo test --workspace --no-run --message-format json-render-diagnostics >$(TARGET)/tmp/tests.json
+	cargo build --workspace --bins --tests --examples --message-format json-render-diagnostics >$(TARGET)/tmp/tests.json
 
 test: build-tests ## run all tests, including the end-to-end tests with real processes
-	@bash tests/run.sh $(TARGET)/tmp/tests.json "$(TESTED)"
+	@bash tests/make/run.sh $(TARGET)/tmp/tests.json "$(TESTED)"
 
 test-models: $(BUILD_TESTED) ## run only the short forms of soak-training and soak-ranking
 	python=$$(bash deploy/examples/python-environment.sh ranking) && \
@@ -94,7 +94,7 @@ lint: setup ## check formatting, clippy and documentation
 lint-scripts: ## run ShellCheck, Ruff, mypy, ESLint and tsc on the files that .ci/lint/exempt.txt does not list
 	@bash deploy/setup.sh lint
 	bash .ci/lint/run.sh
-	bash tests/lint.sh
+	bash tests/make/lint.sh
 
 SCHEMAS := $(TARGET)/tmp/kubernetes-validate-1.37.0
 lint-kubernetes: $(BUILD_TESTED) ## check the Helm chart and the manifests (needs micromamba, or helm and kubectl)
@@ -113,7 +113,7 @@ E2E_DEBUG := cargo test --workspace --test e2e
 E2E := cargo test --release --workspace --test e2e
 MEASURE := $(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY)) $(E2E_DEBUG),$(E2E))
 
-include tests/bench.mk
-include tests/soak.mk
+include tests/make/bench.mk
+include tests/make/soak.mk
 
 .PHONY: $(shell sed -n 's/^\([a-z][a-z0-9-]*\):.*/\1/p' $(MAKEFILE_LIST))

@@ -3,7 +3,7 @@
 # install Rust. With the argument `tests`, also installs what the end-to-end tests need; with `web`, `lint` or `bench`, what `make web`, `make lint-scripts` or `make bench` needs.
 # `deb`, `image` and `package-tests` add the tools that build and test the packages; `example-tests`, those that run the examples.
 # `kubernetes-lint` and `kubernetes-tests` add those of `make lint-kubernetes` and `make soak-kubernetes`.
-# Never removes a package. Programs that conflict with others, such as syslog daemons, belong in tests/installed.rs, which only unpacks them.
+# Never removes a package. Programs that conflict with others, such as syslog daemons, belong in tests/harness/installed.rs, which only unpacks them.
 set -euo pipefail
 
 missing=()
@@ -34,7 +34,7 @@ if [[ ${1:-} == tests ]]; then
     need logrotate logrotate
     need conmon conmon
     need faketime faketime
-    # tests/clients.rs installs Python clients in a virtual environment.
+    # tests/e2e/ingest/clients.rs installs Python clients in a virtual environment.
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     need chromium chromium
     need_server prometheus

@@ -4,9 +4,6 @@
 //! Arguments select the parts, such as `pushes` or `slow`. `LOGMESH_BENCH_BASELINE` and `LOGMESH_BENCH_VICTORIALOGS` name
 //! the binaries to compare with. The systems take turns, and each figure is the median of `LOGMESH_BENCH_RUNS` runs.
 
-#[path = "../../tests/harness.rs"]
-#[allow(dead_code, unused_imports, reason = "the benchmark uses its part of the harness")]
-mod harness;
 #[path = "incident/pushes.rs"]
 mod pushes;
 #[path = "incident/scans.rs"]

@@ -6,11 +6,6 @@
 //! needle"` only one of them. `-- summary` prints a table for six kinds of logs instead, `-- "summary json"` one of
 //! its columns. `-- scale` measures a node with many streams and one with much data.
 
-#[path = "../../tests/harness.rs"]
-#[allow(dead_code, unused_imports, reason = "the benchmark uses its part of the harness")]
-mod harness;
-#[path = "node/process.rs"]
-mod process;
 #[path = "node/queries.rs"]
 mod queries;
 #[path = "node/scale.rs"]
@@ -23,7 +18,8 @@ use std::time::{Duration, Instant};
 
 use harness::{Client, LONG_TIMEOUT, Mesh, Protocol, Record, count, eventually, size_from_env};
 use logmesh_generate::{ReferenceKind as Kind, ReferenceLines};
-use process::Process;
+use logmesh_tests as harness;
+use logmesh_tests::process::{self, Process};
 
 fn main() {
     let bytes = size_from_env("LOGMESH_BENCH_BYTES", 512 << 20);

@@ -196,7 +196,7 @@ fn groups(records: &[Record]) -> Vec<Group> {
 type Request = (&'static str, Vec<(&'static str, String)>);
 
 /// Converts the options of a case (see [`engine::read_ask`]) to a path and parameters. Returns `None` for cases that
-/// cannot run over HTTP. `tests/malformed.rs` tests the requests that a node refuses.
+/// cannot run over HTTP. `tests/e2e/limits/malformed.rs` tests the requests that a node refuses.
 fn request(query: &str, ask: &str) -> Option<Request> {
     let mut path = "/loki/api/v1/query_range";
     let mut params = vec![("start", "0".to_owned()), ("end", "100".to_owned()), ("step", "10s".to_owned())];

@@ -7,30 +7,28 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
+use logmesh_tests as harness;
 
-#[path = "corpus/check.rs"]
 mod check;
-#[path = "../node/logql/tests/cases/corpus.rs"]
+#[path = "../../node/logql/tests/cases/corpus.rs"]
 mod corpus;
 /// The engine's test code, which reads the cases and computes the expected answers.
 #[allow(dead_code, reason = "some parts are used only by the engine's own tests")]
-#[path = "../node/logql/tests/cases/check.rs"]
+#[path = "../../node/logql/tests/cases/check.rs"]
 mod engine;
-#[path = "../node/logql/tests/cases/logs.rs"]
+#[path = "../../node/logql/tests/cases/logs.rs"]
 mod logs;
-#[path = "../node/logql/tests/cases/metric.rs"]
+#[path = "../../node/logql/tests/cases/metric.rs"]
 mod metric;
-#[path = "../node/logql/tests/cases/metrics.rs"]
+#[path = "../../node/logql/tests/cases/metrics.rs"]
 mod metrics;
-#[path = "../node/logql/tests/cases/parsers.rs"]
+#[path = "../../node/logql/tests/cases/parsers.rs"]
 mod parsers;
-#[path = "../node/logql/tests/cases/refused.rs"]
+#[path = "../../node/logql/tests/cases/refused.rs"]
 mod refused;
-#[path = "../node/logql/tests/cases/rules.rs"]
+#[path = "../../node/logql/tests/cases/rules.rs"]
 mod rules;
-#[path = "../node/logql/tests/cases/shapes.rs"]
+#[path = "../../node/logql/tests/cases/shapes.rs"]
 mod shapes;
 
 #[test]

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use super::{Certificate, NodePlan};
 
 /// The server, and a service account in the namespace `logmesh`.
-pub(crate) struct ApiServer {
+pub struct ApiServer {
     port: u16,
     account: TempDir,
     state: Arc<Mutex<State>>,
@@ -24,7 +24,7 @@ pub(crate) struct ApiServer {
 
 /// How the server treats requests.
 #[derive(Clone, Copy, Default, PartialEq)]
-pub(crate) enum Condition {
+pub enum Condition {
     #[default]
     Serving,
     /// Closes all connections.
@@ -53,7 +53,7 @@ struct Target {
 type Stream = StreamOwned<ServerConnection, TcpStream>;
 
 impl ApiServer {
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         let account = TempDir::new().expect("a directory can be made");
         let tls = Certificate::generate(account.path());
         std::fs::copy(&tls.cert, account.path().join("ca.crt")).expect("it was just written");
@@ -77,28 +77,28 @@ impl ApiServer {
     }
 
     /// Makes a node believe that it runs in a pod of this cluster.
-    pub(crate) fn in_pod(&self, plan: NodePlan) -> NodePlan {
+    pub fn in_pod(&self, plan: NodePlan) -> NodePlan {
         let plan =
             plan.set("KUBERNETES_SERVICE_HOST", "127.0.0.1").set("KUBERNETES_SERVICE_PORT", &self.port.to_string());
         plan.set("LOGMESH_COLLECT_KUBERNETES_ACCOUNT", &self.account.path().to_string_lossy())
     }
 
     /// Creates or replaces an object. An object of `tokenreviews` is the answer for the token that is its name.
-    pub(crate) fn put(&self, resource: &str, object: Value) {
+    pub fn put(&self, resource: &str, object: Value) {
         self.change(resource, "ADDED", object);
     }
 
     /// Deletes the object with the namespace and the name of `object`.
-    pub(crate) fn delete(&self, resource: &str, object: Value) {
+    pub fn delete(&self, resource: &str, object: Value) {
         self.change(resource, "DELETED", object);
     }
 
-    pub(crate) fn set_condition(&self, condition: Condition) {
+    pub fn set_condition(&self, condition: Condition) {
         self.state.lock().condition = condition;
     }
 
     /// Forgets the changes so far, but not the objects.
-    pub(crate) fn compact(&self) {
+    pub fn compact(&self) {
         let mut state = self.state.lock();
         state.compacted = state.changes.len();
     }

@@ -9,7 +9,7 @@ use std::process::Command;
 use super::NodePlan;
 
 /// A simulated faulty disk for the data directory of one node.
-pub(crate) struct FaultyDisk {
+pub struct FaultyDisk {
     library: PathBuf,
     control_path: PathBuf,
     control: File,
@@ -17,7 +17,7 @@ pub(crate) struct FaultyDisk {
 
 impl FaultyDisk {
     /// Compiles the library into `directory`. The disk works until [`FaultyDisk::fail`] is called.
-    pub(crate) fn new(directory: &Path) -> Self {
+    pub fn new(directory: &Path) -> Self {
         let (source, library) = (directory.join("faulty_disk.c"), directory.join("faulty_disk.so"));
         fs::write(&source, include_str!("faulty_disk.c")).expect("the source can be written");
         let mut compiler = Command::new("cc");
@@ -30,7 +30,7 @@ impl FaultyDisk {
     }
 
     /// Returns `plan` with this disk for its data directory.
-    pub(crate) fn beneath(&self, plan: NodePlan) -> NodePlan {
+    pub fn beneath(&self, plan: NodePlan) -> NodePlan {
         let text = |path: &Path| path.to_str().expect("test paths are UTF-8").to_owned();
         let data = text(&plan.data);
         plan.set("LD_PRELOAD", &text(&self.library))
@@ -39,14 +39,14 @@ impl FaultyDisk {
     }
 
     /// Replaces the rules. `faulty_disk.c` describes them.
-    pub(crate) fn fail(&self, rules: &[&str]) {
+    pub fn fail(&self, rules: &[&str]) {
         let mut page = rules.join("\n").into_bytes();
         page.resize(CONTROL_BYTES, 0);
         self.control.write_all_at(&page, 0).expect("the rules can be written");
     }
 
     /// Removes all rules.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.fail(&[]);
     }
 }

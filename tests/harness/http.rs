@@ -12,7 +12,7 @@ use super::{Certificate, Stream};
 
 /// Sends requests to one node.
 #[derive(Clone)]
-pub(crate) struct Client {
+pub struct Client {
     http: SocketAddr,
     timeout: Duration,
     tls: Option<Certificate>,
@@ -22,45 +22,45 @@ pub(crate) struct Client {
 }
 
 /// A response.
-pub(crate) struct Reply {
-    pub(crate) status: u16,
-    pub(crate) headers: HeaderMap,
-    pub(crate) body: Vec<u8>,
+pub struct Reply {
+    pub status: u16,
+    pub headers: HeaderMap,
+    pub body: Vec<u8>,
 }
 
 impl Client {
     /// Returns a client for the node whose HTTP address is `http`.
-    pub(crate) fn new(http: SocketAddr) -> Self {
+    pub fn new(http: SocketAddr) -> Self {
         Self::with_timeout(http, TIMEOUT)
     }
 
     /// Returns a client with this timeout per request.
-    pub(crate) fn with_timeout(http: SocketAddr, timeout: Duration) -> Self {
+    pub fn with_timeout(http: SocketAddr, timeout: Duration) -> Self {
         Self { http, timeout, tls: None, authorization: None, uses_cache: true }
     }
 
     /// Returns a client that uses TLS and trusts this certificate.
-    pub(crate) fn with_tls(&self, certificate: &Certificate) -> Self {
+    pub fn with_tls(&self, certificate: &Certificate) -> Self {
         Self { tls: Some(certificate.clone()), ..self.clone() }
     }
 
     /// Returns a client that sends this bearer token, also in tails.
-    pub(crate) fn with_token(&self, token: &str) -> Self {
+    pub fn with_token(&self, token: &str) -> Self {
         Self { authorization: Some(format!("Bearer {}", token.trim())), ..self.clone() }
     }
 
     /// Returns a client that sends no token.
-    pub(crate) fn without_token(&self) -> Self {
+    pub fn without_token(&self) -> Self {
         Self { authorization: None, ..self.clone() }
     }
 
     /// Returns a client whose queries read all their records each time, as a measurement needs.
-    pub(crate) fn uncached(&self) -> Self {
+    pub fn uncached(&self) -> Self {
         Self { uses_cache: false, ..self.clone() }
     }
 
     /// Opens a connection, with TLS if the client uses it.
-    pub(crate) fn connect(&self) -> Box<dyn Stream> {
+    pub fn connect(&self) -> Box<dyn Stream> {
         let socket = TcpStream::connect(self.http).expect("the node listens");
         socket.set_read_timeout(Some(self.timeout)).expect("a time-out can be set");
         match &self.tls {
@@ -78,7 +78,7 @@ impl Client {
     }
 
     /// Returns the HTTP client, which sends no token by itself.
-    pub(crate) fn agent(&self) -> ureq::Agent {
+    pub fn agent(&self) -> ureq::Agent {
         let config = ureq::Agent::config_builder()
             .http_status_as_error(false)
             .proxy(None)
@@ -90,22 +90,22 @@ impl Client {
     }
 
     /// Returns the value of the header `Authorization`.
-    pub(crate) fn authorization(&self) -> Option<&str> {
+    pub fn authorization(&self) -> Option<&str> {
         self.authorization.as_deref()
     }
 
     /// Returns the full URL of `path`.
-    pub(crate) fn url(&self, path: &str) -> String {
+    pub fn url(&self, path: &str) -> String {
         format!("{}://{}{path}", if self.tls.is_some() { "https" } else { "http" }, self.http)
     }
 
     /// Sends a GET request. `path` may contain a query string.
-    pub(crate) fn get(&self, path: &str) -> Result<Reply, ureq::Error> {
+    pub fn get(&self, path: &str) -> Result<Reply, ureq::Error> {
         self.get_with(path, &[])
     }
 
     /// Encodes the parameters and sends them in a GET request.
-    pub(crate) fn get_with(&self, path: &str, params: &[(&str, &str)]) -> Result<Reply, ureq::Error> {
+    pub fn get_with(&self, path: &str, params: &[(&str, &str)]) -> Result<Reply, ureq::Error> {
         let mut request = self.authorize(self.agent().get(self.url(path)));
         for (name, value) in params {
             request = request.query(*name, *value);
@@ -114,7 +114,7 @@ impl Client {
     }
 
     /// Sends a POST request.
-    pub(crate) fn post(&self, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Reply, ureq::Error> {
+    pub fn post(&self, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Reply, ureq::Error> {
         let mut request = self.authorize(self.agent().post(self.url(path)));
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -123,19 +123,19 @@ impl Client {
     }
 
     /// Sends a GET request and returns the JSON. Panics on any other result.
-    pub(crate) fn json(&self, path: &str) -> Value {
+    pub fn json(&self, path: &str) -> Value {
         let reply = self.get(path).unwrap_or_else(|error| panic!("GET {}: {error}", self.url(path)));
         assert_eq!(reply.status, 200, "GET {}: {}", self.url(path), reply.text());
         reply.json()
     }
 
     /// Sends a GET request and returns the JSON, or `None` if the node does not answer with a 200.
-    pub(crate) fn try_json(&self, path: &str) -> Option<Value> {
+    pub fn try_json(&self, path: &str) -> Option<Value> {
         self.get(path).ok().filter(|reply| reply.status == 200).map(|reply| reply.json())
     }
 
     /// Returns the sum of a metric over all its labels, or `None` if the metric does not exist.
-    pub(crate) fn metric(&self, name: &str) -> Option<f64> {
+    pub fn metric(&self, name: &str) -> Option<f64> {
         let reply = self.get("/metrics").expect("a live node answers /metrics");
         let text = reply.text();
         let samples: Vec<f64> = text
@@ -151,28 +151,28 @@ impl Client {
 
 impl Reply {
     /// Reads the whole response.
-    pub(crate) fn read(mut response: ureq::http::Response<ureq::Body>) -> Result<Self, ureq::Error> {
+    pub fn read(mut response: ureq::http::Response<ureq::Body>) -> Result<Self, ureq::Error> {
         let body = response.body_mut().with_config().limit(BODY_BYTES_MAX).read_to_vec()?;
         Ok(Self { status: response.status().as_u16(), headers: response.headers().clone(), body })
     }
 
     /// Returns the body as text.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
     /// Returns the body as JSON.
-    pub(crate) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("invalid JSON ({error}): {}", self.text()))
     }
 
     /// Returns the value of a header.
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).and_then(|value| value.to_str().ok())
     }
 
     /// Returns the number of nodes that have stored a push durably.
-    pub(crate) fn copies(&self) -> u64 {
+    pub fn copies(&self) -> u64 {
         let header = self
             .header("logmesh-copies")
             .unwrap_or_else(|| panic!("header Logmesh-Copies is missing: {}", self.text()));
@@ -180,7 +180,7 @@ impl Reply {
     }
 
     /// Returns whether the answer is marked as complete.
-    pub(crate) fn is_complete(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         match self.header("logmesh-complete") {
             Some("true") => true,
             Some("false") => false,
@@ -189,7 +189,7 @@ impl Reply {
     }
 
     /// Returns the warnings of the answer, joined.
-    pub(crate) fn warnings(&self) -> String {
+    pub fn warnings(&self) -> String {
         let json = self.json();
         let warnings = json["warnings"].as_array().cloned().unwrap_or_default();
         warnings.iter().filter_map(Value::as_str).collect::<Vec<_>>().join("; ")

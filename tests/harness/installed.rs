@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Returns a Python interpreter with the packages in [`PYTHON`].
-pub(crate) fn python() -> PathBuf {
+pub fn python() -> PathBuf {
     pip("clients-python", PYTHON)
 }
 
 /// Like [`python`], with an SMTP server.
-pub(crate) fn smtp() -> PathBuf {
+pub fn smtp() -> PathBuf {
     pip("clients-smtp", &["aiosmtpd==1.4.6"])
 }
 
 /// Returns a Python interpreter with exactly these packages, in an installation of this name.
-pub(crate) fn pip(name: &str, packages: &[&str]) -> PathBuf {
+pub fn pip(name: &str, packages: &[&str]) -> PathBuf {
     let directory = install(name, packages, |directory| {
         run(
             Command::new("python3").args(["-m", "venv", "--clear"]).arg(directory),
@@ -31,37 +31,37 @@ pub(crate) fn pip(name: &str, packages: &[&str]) -> PathBuf {
 
 /// Returns a directory whose `node_modules` contain the packages in [`NODE`]. Scripts must be in this directory to use
 /// them.
-pub(crate) fn node() -> PathBuf {
+pub fn node() -> PathBuf {
     npm("clients-node", NODE)
 }
 
 /// Like [`node`], with the packages in [`BROWSER`].
-pub(crate) fn browser() -> PathBuf {
+pub fn browser() -> PathBuf {
     npm("clients-browser", BROWSER)
 }
 
 /// Like [`node`], with the grammar of Grafana's editor.
-pub(crate) fn lezer() -> PathBuf {
+pub fn lezer() -> PathBuf {
     npm("clients-lezer", &["@grafana/lezer-logql@0.3.0", "@lezer/lr@1.4.14"])
 }
 
 /// Like [`python`], with the official client for the Model Context Protocol. It also brings a validator for JSON Schema.
-pub(crate) fn mcp_python() -> PathBuf {
+pub fn mcp_python() -> PathBuf {
     pip("clients-mcp-python", &["mcp==2.3.0"])
 }
 
 /// Like [`node`], with the official client for the Model Context Protocol.
-pub(crate) fn mcp_node() -> PathBuf {
+pub fn mcp_node() -> PathBuf {
     npm("clients-mcp-node", &["@modelcontextprotocol/sdk@1.32.2"])
 }
 
 /// Returns a directory with the files of the packages in [`RSYSLOG`].
-pub(crate) fn rsyslog() -> PathBuf {
+pub fn rsyslog() -> PathBuf {
     install("clients-rsyslog", RSYSLOG, |directory| unpack(directory, RSYSLOG))
 }
 
 /// Returns a program that runs syslog-ng with the modules in [`SYSLOG_NG`].
-pub(crate) fn syslog_ng() -> PathBuf {
+pub fn syslog_ng() -> PathBuf {
     let directory = install("clients-syslog-ng", SYSLOG_NG, |directory| {
         unpack(directory, SYSLOG_NG);
         let script = r#"#!/bin/sh
@@ -100,7 +100,7 @@ fn npm(name: &str, packages: &[&str]) -> PathBuf {
 
 /// Returns the directory of an installation. Calls `fill` unless it already contains exactly these packages.
 fn install(name: &str, packages: &[&str], fill: impl FnOnce(&Path)) -> PathBuf {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    let directory = crate::binary::cache_directory().join(name);
     fs::create_dir_all(&directory).expect("the directory of the tests can be written");
     // Several tests can need the same packages at the same time.
     let lock = File::open(&directory).expect("the directory exists");

@@ -12,21 +12,21 @@ use super::{Certificate, Client, Namespaces, Node, NodePlan, SHORT_TIMEOUT, even
 
 /// A mesh in a temporary directory. Its nodes are called `a`, `b`, `c` and so on. When it is dropped, the test fails if
 /// a node has panicked.
-pub(crate) struct Mesh {
-    pub(crate) nodes: Vec<Node>,
-    pub(crate) secret_file: PathBuf,
+pub struct Mesh {
+    pub nodes: Vec<Node>,
+    pub secret_file: PathBuf,
     // The directory is dropped last, because the nodes write into it.
     directory: TempDir,
 }
 
 impl Mesh {
     /// Starts `count` nodes with these settings and those of [`QUICK`], and waits until each node sees all others.
-    pub(crate) fn start(count: usize, settings: &[(&str, &str)]) -> Self {
+    pub fn start(count: usize, settings: &[(&str, &str)]) -> Self {
         Self::start_changed(count, settings, |_, _| ())
     }
 
     /// Starts one node that requires TLS and tokens. `change` can modify its plan.
-    pub(crate) fn start_secure(change: impl Fn(&mut NodePlan)) -> Self {
+    pub fn start_secure(change: impl Fn(&mut NodePlan)) -> Self {
         Self::start_changed(1, &[("LOGMESH_HTTP_AUTH", "tokens")], |_, plan| {
             *plan = plan.clone().with_tls();
             change(plan);
@@ -34,24 +34,24 @@ impl Mesh {
     }
 
     /// Returns the certificate of the first node.
-    pub(crate) fn certificate(&self) -> &Certificate {
+    pub fn certificate(&self) -> &Certificate {
         self.nodes[0].plan.tls.as_ref().expect("the node uses TLS")
     }
 
     /// Creates a token for the default tenant. Commas separate the `rights`.
-    pub(crate) fn token(&self, rights: &str) -> String {
+    pub fn token(&self, rights: &str) -> String {
         let path = format!("/logmesh/v1/tokens?right={}", rights.replace(',', "&right="));
         let created = self.client(0).post(&path, &[], b"").expect("the node answers").json();
         created["token"].as_str().expect("the node creates a token").to_owned()
     }
 
     /// Starts nodes with another binary.
-    pub(crate) fn start_release(count: usize, binary: &Path, settings: &[(&str, &str)]) -> Self {
+    pub fn start_release(count: usize, binary: &Path, settings: &[(&str, &str)]) -> Self {
         Self::start_changed(count, settings, |_, plan| plan.binary = Some(binary.to_owned()))
     }
 
     /// Starts one node in each network namespace.
-    pub(crate) fn start_in_namespaces(namespaces: &Namespaces, settings: &[(&str, &str)]) -> Self {
+    pub fn start_in_namespaces(namespaces: &Namespaces, settings: &[(&str, &str)]) -> Self {
         Self::start_changed(namespaces.count(), settings, |at, plan| {
             plan.namespace = Some(namespaces.name(at));
             plan.arguments.push("--insecure".to_owned());
@@ -61,11 +61,7 @@ impl Mesh {
     }
 
     /// Starts nodes. `change` can modify the plan of each.
-    pub(crate) fn start_changed(
-        count: usize,
-        settings: &[(&str, &str)],
-        change: impl Fn(usize, &mut NodePlan),
-    ) -> Self {
+    pub fn start_changed(count: usize, settings: &[(&str, &str)], change: impl Fn(usize, &mut NodePlan)) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory can be created");
         let secret_file = write_secret(directory.path(), "secret");
         let mut plans: Vec<NodePlan> = (0..count).map(|at| NodePlan::new(directory.path(), &name(at))).collect();
@@ -83,17 +79,17 @@ impl Mesh {
     }
 
     /// Returns the directory that contains all files of this mesh.
-    pub(crate) fn directory(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         self.directory.path()
     }
 
     /// Returns a client for node `at`.
-    pub(crate) fn client(&self, at: usize) -> Client {
+    pub fn client(&self, at: usize) -> Client {
         self.nodes[at].client()
     }
 
     /// Returns a plan for an additional node, which is not started.
-    pub(crate) fn plan(&self, name: &str) -> NodePlan {
+    pub fn plan(&self, name: &str) -> NodePlan {
         let mut plan = NodePlan::new(self.directory(), name);
         plan.seeds = self.nodes.iter().map(|node| node.plan.mesh.to_string()).collect();
         plan.secret_file = Some(self.secret_file.clone());
@@ -101,7 +97,7 @@ impl Mesh {
     }
 
     /// Waits until all running nodes are ready and see each other as live.
-    pub(crate) fn wait_met(&mut self) {
+    pub fn wait_met(&mut self) {
         for node in self.nodes.iter_mut().filter(|node| node.pid_if_running().is_some()) {
             node.wait_ready();
         }
@@ -113,7 +109,7 @@ impl Mesh {
     }
 
     /// Waits until node `at` sees the member `name` in `state`.
-    pub(crate) fn wait_member(&self, at: usize, name: &str, state: &str) {
+    pub fn wait_member(&self, at: usize, name: &str, state: &str) {
         let what = format!("{} sees {name} {state}", self.nodes[at].plan.name);
         eventually(SHORT_TIMEOUT, &what, || {
             let members = self.client(at).try_json("/logmesh/v1/members")?;
@@ -123,7 +119,7 @@ impl Mesh {
     }
 
     /// Waits until all running holders of each segment have the same batches. Returns the time that this took.
-    pub(crate) fn wait_converged(&self, deadline: Duration) -> Duration {
+    pub fn wait_converged(&self, deadline: Duration) -> Duration {
         let begun = Instant::now();
         let mut why = String::new();
         let what = "all holders have the same batches";
@@ -139,7 +135,7 @@ impl Mesh {
     }
 
     /// Returns the indexes of the running nodes.
-    pub(crate) fn running(&self) -> Vec<usize> {
+    pub fn running(&self) -> Vec<usize> {
         (0..self.nodes.len()).filter(|at| self.nodes[*at].pid_if_running().is_some()).collect()
     }
 

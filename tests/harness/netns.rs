@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::process::Command;
 
 /// Several network namespaces. Deleted when dropped.
-pub(crate) struct Namespaces {
+pub struct Namespaces {
     /// Makes names and addresses unique among concurrent runs.
     run: u32,
     count: usize,
@@ -13,7 +13,7 @@ pub(crate) struct Namespaces {
 
 impl Namespaces {
     /// Creates `count` namespaces. Returns the reason if this machine does not support that.
-    pub(crate) fn make(count: usize) -> Result<Self, String> {
+    pub fn make(count: usize) -> Result<Self, String> {
         if !is_root() {
             return Err("network namespaces need root".to_owned());
         }
@@ -30,27 +30,27 @@ impl Namespaces {
     }
 
     /// Returns the number of namespaces.
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.count
     }
 
     /// Returns the name of namespace `at`.
-    pub(crate) fn name(&self, at: usize) -> String {
+    pub fn name(&self, at: usize) -> String {
         format!("logmesh-{}-{at}", self.run)
     }
 
     /// Returns the IP address in namespace `at`.
-    pub(crate) fn address(&self, at: usize) -> IpAddr {
+    pub fn address(&self, at: usize) -> IpAddr {
         IpAddr::V4(Ipv4Addr::new(10, 77, self.third(), u8::try_from(at + 1).expect("few namespaces")))
     }
 
     /// Returns the address at which the namespaces reach the test process.
-    pub(crate) fn host(&self) -> Ipv4Addr {
+    pub fn host(&self) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, self.third(), 254)
     }
 
     /// Drops all packets between the first `first` namespaces and the others.
-    pub(crate) fn cut(&self, first: usize) {
+    pub fn cut(&self, first: usize) {
         for at in 0..self.count {
             let beyond = (0..self.count).filter(|other| (*other < first) != (at < first));
             let beyond: Vec<String> = beyond.map(|other| self.address(other).to_string()).collect();
@@ -62,12 +62,12 @@ impl Namespaces {
     }
 
     /// Removes the split.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         (0..self.count).for_each(|at| self.nft(at, "delete table inet cut"));
     }
 
     /// Returns the bytes sent by all namespaces so far, including all headers.
-    pub(crate) fn wire_bytes(&self) -> u64 {
+    pub fn wire_bytes(&self) -> u64 {
         let sent = |at| {
             let path = format!("/sys/class/net/{}/statistics/rx_bytes", self.outer(at));
             let text = std::fs::read_to_string(path).expect("the link is there");
@@ -119,7 +119,7 @@ impl Drop for Namespaces {
 }
 
 /// Returns whether the tests run as root.
-pub(crate) fn is_root() -> bool {
+pub fn is_root() -> bool {
     Command::new("id").arg("-u").output().is_ok_and(|output| output.stdout == b"0\n")
 }
 

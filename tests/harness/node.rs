@@ -8,42 +8,42 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use super::{Certificate, Client, SHORT_TIMEOUT, eventually};
+use super::{Certificate, Client, SHORT_TIMEOUT, binary, eventually};
 
 /// How to start a node.
 #[derive(Clone, Debug)]
-pub(crate) struct NodePlan {
-    pub(crate) name: String,
-    pub(crate) data: PathBuf,
-    pub(crate) log: PathBuf,
-    pub(crate) http: SocketAddr,
-    pub(crate) mesh: SocketAddr,
-    pub(crate) seeds: Vec<String>,
-    pub(crate) secret_file: Option<PathBuf>,
+pub struct NodePlan {
+    pub name: String,
+    pub data: PathBuf,
+    pub log: PathBuf,
+    pub http: SocketAddr,
+    pub mesh: SocketAddr,
+    pub seeds: Vec<String>,
+    pub secret_file: Option<PathBuf>,
     /// `LOGMESH_*` variables.
-    pub(crate) settings: Vec<(String, String)>,
-    pub(crate) arguments: Vec<String>,
+    pub settings: Vec<(String, String)>,
+    pub arguments: Vec<String>,
     /// The network namespace in which the node runs.
-    pub(crate) namespace: Option<String>,
+    pub namespace: Option<String>,
     /// The limit of open files. `None` keeps the limit of the test process.
-    pub(crate) open_files: Option<u32>,
+    pub open_files: Option<u32>,
     /// The only core on which the node runs.
-    pub(crate) core: Option<usize>,
+    pub core: Option<usize>,
     /// The binary. `None` means the one under test.
-    pub(crate) binary: Option<PathBuf>,
+    pub binary: Option<PathBuf>,
     /// The certificate for HTTPS.
-    pub(crate) tls: Option<Certificate>,
+    pub tls: Option<Certificate>,
 }
 
 /// A node that has been started. It may have exited since. Dropping this value kills it.
-pub(crate) struct Node {
-    pub(crate) plan: NodePlan,
+pub struct Node {
+    pub plan: NodePlan,
     child: Option<Child>,
 }
 
 impl NodePlan {
     /// Returns a plan for a node on loopback with all its files in `directory`.
-    pub(crate) fn new(directory: &Path, name: &str) -> Self {
+    pub fn new(directory: &Path, name: &str) -> Self {
         Self {
             name: name.to_owned(),
             data: directory.join(name),
@@ -63,18 +63,18 @@ impl NodePlan {
     }
 
     /// Adds a setting as an environment variable.
-    pub(crate) fn set(mut self, variable: &str, value: &str) -> Self {
+    pub fn set(mut self, variable: &str, value: &str) -> Self {
         self.settings.push((variable.to_owned(), value.to_owned()));
         self
     }
 
     /// Makes the node use TLS with a new certificate.
-    pub(crate) fn with_tls(self) -> Self {
+    pub fn with_tls(self) -> Self {
         Self { tls: Some(Certificate::generate(&self.data.with_extension("tls"))), ..self }
     }
 
     /// Starts the node.
-    pub(crate) fn start(self) -> Node {
+    pub fn start(self) -> Node {
         let mut node = Node { plan: self, child: None };
         node.start();
         node
@@ -129,7 +129,7 @@ impl NodePlan {
 
 impl Node {
     /// Starts the process, which must not be running. Appends to its log file.
-    pub(crate) fn start(&mut self) {
+    pub fn start(&mut self) {
         assert!(self.child.is_none(), "{} is running", self.plan.name);
         let open =
             || OpenOptions::new().create(true).append(true).open(&self.plan.log).expect("the log can be written");
@@ -139,7 +139,7 @@ impl Node {
     }
 
     /// Returns a client for this node. It sends the node's admin token, if the node has written one.
-    pub(crate) fn client(&self) -> Client {
+    pub fn client(&self) -> Client {
         let mut client = Client::new(self.plan.http);
         if let Some(certificate) = &self.plan.tls {
             client = client.with_tls(certificate);
@@ -148,33 +148,33 @@ impl Node {
     }
 
     /// Returns the process id of the running node.
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.as_ref().unwrap_or_else(|| panic!("{} is not running", self.plan.name)).id()
     }
 
     /// Returns the node's id. The node must be running.
-    pub(crate) fn id(&self) -> String {
+    pub fn id(&self) -> String {
         self.client().json("/logmesh/v1/status")["node"].as_str().expect("a node has an id").to_owned()
     }
 
     /// Returns the process id, or `None` if the node is not running.
-    pub(crate) fn pid_if_running(&self) -> Option<u32> {
+    pub fn pid_if_running(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
     /// Returns the last characters of the id, as shown in messages.
-    pub(crate) fn short_id(&self) -> String {
+    pub fn short_id(&self) -> String {
         let id = self.id();
         id[id.len() - 8..].to_owned()
     }
 
     /// Returns whether the process is running.
-    pub(crate) fn is_running(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         self.child.as_mut().is_some_and(|child| child.try_wait().expect("a child can be waited for").is_none())
     }
 
     /// Waits until the node is ready.
-    pub(crate) fn wait_ready(&mut self) {
+    pub fn wait_ready(&mut self) {
         let client = self.client();
         let what = format!("{} is ready", self.plan.name);
         eventually(SHORT_TIMEOUT, &what, || {
@@ -184,7 +184,7 @@ impl Node {
     }
 
     /// Waits until the node reports that it is not ready, with a reason that contains `cause`.
-    pub(crate) fn wait_unready(&self, cause: &str) {
+    pub fn wait_unready(&self, cause: &str) {
         let what = format!("{} is not ready because of {cause:?}", self.plan.name);
         eventually(SHORT_TIMEOUT, &what, || {
             let reply = self.client().get("/ready").ok()?;
@@ -193,20 +193,20 @@ impl Node {
     }
 
     /// Kills the process with SIGKILL.
-    pub(crate) fn kill9(&mut self) {
+    pub fn kill9(&mut self) {
         let mut child = self.child.take().unwrap_or_else(|| panic!("{} is not running", self.plan.name));
         child.kill().expect("a child can be killed");
         child.wait().expect("a child can be waited for");
     }
 
     /// Sends a signal, such as `STOP`.
-    pub(crate) fn signal(&self, name: &str) {
+    pub fn signal(&self, name: &str) {
         let sent = Command::new("kill").args([format!("-{name}"), self.pid().to_string()]).status();
         assert!(sent.expect("kill is there").success(), "{} gets SIG{name}", self.plan.name);
     }
 
     /// Sends SIGTERM and waits until the process exits.
-    pub(crate) fn terminate(&mut self) -> ExitStatus {
+    pub fn terminate(&mut self) -> ExitStatus {
         let pid = self.pid().to_string();
         let sent = Command::new("kill").args(["-TERM", &pid]).status().expect("kill is there");
         assert!(sent.success(), "SIGTERM reaches {}", self.plan.name);
@@ -214,7 +214,7 @@ impl Node {
     }
 
     /// Waits until the process exits by itself.
-    pub(crate) fn wait_exit(&mut self, deadline: Duration) -> ExitStatus {
+    pub fn wait_exit(&mut self, deadline: Duration) -> ExitStatus {
         let mut child = self.child.take().unwrap_or_else(|| panic!("{} is not running", self.plan.name));
         let what = format!("{} ends", self.plan.name);
         let status = eventually(deadline, &what, || child.try_wait().expect("a child can be waited for"));
@@ -223,18 +223,18 @@ impl Node {
     }
 
     /// Starts the node again with the same plan, and waits until it is ready.
-    pub(crate) fn restart(&mut self) {
+    pub fn restart(&mut self) {
         self.start();
         self.wait_ready();
     }
 
     /// Returns the log of all runs of the node.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.plan.log).unwrap_or_default()).into_owned()
     }
 
     /// Fails if the node has ever panicked or aborted.
-    pub(crate) fn assert_no_panic(&self) {
+    pub fn assert_no_panic(&self) {
         let log = self.log();
         for sign in ["panicked at", "memory allocation of", "stack overflow"] {
             let found = log.lines().find(|line| line.contains(sign));
@@ -243,7 +243,7 @@ impl Node {
     }
 
     /// Returns a value of `/proc/PID/status` in bytes, such as `VmRSS` or `VmHWM`.
-    pub(crate) fn memory(&self, line: &str) -> u64 {
+    pub fn memory(&self, line: &str) -> u64 {
         let text = fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("a running process has a status");
         let found = text.lines().find(|other| other.split(':').next() == Some(line)).expect("the line is there");
         let kibibytes = found.split_whitespace().nth(1).and_then(|number| number.parse::<u64>().ok());
@@ -251,7 +251,7 @@ impl Node {
     }
 
     /// Returns the CPU time that the process has used.
-    pub(crate) fn cpu_seconds(&self) -> f64 {
+    pub fn cpu_seconds(&self) -> f64 {
         cpu_seconds_of(self.pid())
     }
 }
@@ -271,7 +271,7 @@ impl Drop for Node {
 }
 
 /// Returns the CPU time that a process has used.
-pub(crate) fn cpu_seconds_of(pid: u32) -> f64 {
+pub fn cpu_seconds_of(pid: u32) -> f64 {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).expect("a running process has statistics");
     let fields = text.rsplit_once(") ").expect("the name is in parentheses").1.split(' ');
     // Linux counts in hundredths of a second.
@@ -279,7 +279,7 @@ pub(crate) fn cpu_seconds_of(pid: u32) -> f64 {
 }
 
 /// Runs `logmesh` with these arguments. Returns its exit status, standard output and standard error.
-pub(crate) fn run_logmesh(arguments: &[&str]) -> (ExitStatus, String, String) {
+pub fn run_logmesh(arguments: &[&str]) -> (ExitStatus, String, String) {
     let mut command = Command::new(binary());
     without_settings(&mut command);
     let output = command.args(arguments).stdin(Stdio::null()).output().expect("the node's binary starts");
@@ -289,7 +289,7 @@ pub(crate) fn run_logmesh(arguments: &[&str]) -> (ExitStatus, String, String) {
 
 /// Returns a loopback address with a port that is free for TCP and UDP. Each call returns a different port. The port is
 /// outside the range for outgoing connections. Otherwise, such a connection could take the port while the node is down.
-pub(crate) fn free_address() -> SocketAddr {
+pub fn free_address() -> SocketAddr {
     static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     let mut taken = TAKEN.lock().expect("no test panics while it holds the lock");
     // Processes that start together have neighbouring ids, and must not begin at neighbouring ports.
@@ -304,7 +304,7 @@ pub(crate) fn free_address() -> SocketAddr {
 }
 
 /// Creates a mesh secret in `directory`.
-pub(crate) fn write_secret(directory: &Path, name: &str) -> PathBuf {
+pub fn write_secret(directory: &Path, name: &str) -> PathBuf {
     let path = directory.join(name);
     let (status, secret, log) = run_logmesh(&["keygen"]);
     assert!(status.success(), "logmesh keygen: {log}");
@@ -321,11 +321,6 @@ pub(super) fn without_settings(command: &mut Command) {
     for (name, _) in std::env::vars_os().filter(|(name, _)| is_setting(&name.to_string_lossy())) {
         command.env_remove(name);
     }
-}
-
-/// Returns the binary under test. `LOGMESH_TEST_BINARY` selects another one, such as an older release.
-pub(crate) fn binary() -> PathBuf {
-    std::env::var_os("LOGMESH_TEST_BINARY").map_or_else(|| PathBuf::from(env!("CARGO_BIN_EXE_logmesh")), PathBuf::from)
 }
 
 /// Below Linux's default range for outgoing connections (from 32768).

@@ -5,14 +5,14 @@ use std::path::Path;
 
 /// Resource usage since the process started.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Process {
-    pub(crate) cpu_seconds: f64,
+pub struct Process {
+    pub cpu_seconds: f64,
     /// Bytes written to disk.
-    pub(crate) written_bytes: u64,
+    pub written_bytes: u64,
 }
 
 impl Process {
-    pub(crate) fn of(pid: u32) -> Self {
+    pub fn of(pid: u32) -> Self {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("a running process has a stat");
         let (_, after_name) = stat.rsplit_once(')').expect("the name is in parentheses");
         let field = |at: usize| after_name.split_whitespace().nth(at).and_then(|field| field.parse::<u64>().ok());
@@ -22,7 +22,7 @@ impl Process {
         Self { cpu_seconds: ticks as f64 / TICKS_PER_SECOND, written_bytes: written.expect("the line is there") }
     }
 
-    pub(crate) fn plus(self, other: Self) -> Self {
+    pub fn plus(self, other: Self) -> Self {
         Self {
             cpu_seconds: self.cpu_seconds + other.cpu_seconds,
             written_bytes: self.written_bytes + other.written_bytes,
@@ -31,7 +31,7 @@ impl Process {
 }
 
 /// Returns the size of each file beneath `directory`.
-pub(crate) fn file_sizes(directory: &Path) -> Vec<u64> {
+pub fn file_sizes(directory: &Path) -> Vec<u64> {
     // Files can disappear while they are counted.
     let Ok(entries) = fs::read_dir(directory) else { return Vec::new() };
     let length = |path: &Path| fs::metadata(path).map_or(0, |metadata| metadata.len());

@@ -11,45 +11,45 @@ use tempfile::TempDir;
 use super::{Client, LONG_TIMEOUT, eventually, free_address, skip};
 
 /// A Prometheus that accepts remote writes. Dropping this value kills it.
-pub(crate) struct Prometheus(Server);
+pub struct Prometheus(Server);
 
 /// An Alertmanager without a cluster. Dropping this value kills it.
-pub(crate) struct Alertmanager(Server);
+pub struct Alertmanager(Server);
 
 /// The labels of a series, and its samples with their times in milliseconds.
-pub(crate) type Series = (BTreeMap<String, String>, Vec<(i64, f64)>);
+pub type Series = (BTreeMap<String, String>, Vec<(i64, f64)>);
 
 impl Prometheus {
     /// Starts a Prometheus that scrapes nothing. Returns `None` if the test must be skipped.
-    pub(crate) fn start() -> Option<Self> {
+    pub fn start() -> Option<Self> {
         Self::start_with("{}")
     }
 
     /// Starts a Prometheus with this configuration in YAML.
-    pub(crate) fn start_with(configuration: &str) -> Option<Self> {
+    pub fn start_with(configuration: &str) -> Option<Self> {
         let arguments = &["--storage.tsdb.path=data", "--web.enable-remote-write-receiver"];
         Server::start("prometheus", arguments, configuration).map(Self)
     }
 
     /// Returns a client for its API.
-    pub(crate) fn client(&self) -> Client {
+    pub fn client(&self) -> Client {
         Client::new(self.0.address)
     }
 
     /// Returns the address for remote writes.
-    pub(crate) fn write_url(&self) -> String {
+    pub fn write_url(&self) -> String {
         self.client().url("/api/v1/write")
     }
 
     /// Returns the result of an instant query.
-    pub(crate) fn query(&self, query: &str) -> Vec<Value> {
+    pub fn query(&self, query: &str) -> Vec<Value> {
         let reply = self.client().get_with("/api/v1/query", &[("query", query)]).expect("Prometheus answers");
         let result = reply.json()["data"]["result"].as_array().cloned();
         result.unwrap_or_else(|| panic!("{query}: {}", reply.text()))
     }
 
     /// Returns the stored samples of the last day, without stale markers.
-    pub(crate) fn samples(&self, selector: &str) -> Vec<Series> {
+    pub fn samples(&self, selector: &str) -> Vec<Series> {
         let sample = |pair: &Value| {
             let value = pair[1].as_str().and_then(|text| text.parse().ok()).expect("a sample has a value");
             ((pair[0].as_f64().expect("a sample has a time") * 1e3).round() as i64, value)
@@ -62,48 +62,48 @@ impl Prometheus {
     }
 
     /// Kills the process, and keeps its data.
-    pub(crate) fn stop(&mut self) {
+    pub fn stop(&mut self) {
         self.0.stop();
     }
 
     /// Starts the process again at the same address.
-    pub(crate) fn restart(&mut self) {
+    pub fn restart(&mut self) {
         self.0.run();
     }
 }
 
 impl Alertmanager {
     /// Starts an Alertmanager that notifies no receiver. Returns `None` if the test must be skipped.
-    pub(crate) fn start() -> Option<Self> {
+    pub fn start() -> Option<Self> {
         Self::start_with("{route: {receiver: none}, receivers: [{name: none}]}")
     }
 
     /// Starts an Alertmanager that passes each change of each alert on to a webhook within a second.
-    pub(crate) fn forwarding_to(webhook: &str) -> Option<Self> {
+    pub fn forwarding_to(webhook: &str) -> Option<Self> {
         let route = "{receiver: hook, group_by: ['...'], group_wait: 0s, group_interval: 1s}";
         let receiver = format!("{{name: hook, webhook_configs: [{{url: '{webhook}', send_resolved: true}}]}}");
         Self::start_with(&format!("{{route: {route}, receivers: [{receiver}]}}"))
     }
 
     /// Starts an Alertmanager with this configuration in YAML.
-    pub(crate) fn start_with(configuration: &str) -> Option<Self> {
+    pub fn start_with(configuration: &str) -> Option<Self> {
         let arguments = &["--storage.path=data", "--cluster.listen-address="];
         Server::start("prometheus-alertmanager", arguments, configuration).map(Self)
     }
 
     /// Returns its address, without a path.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         Client::new(self.0.address).url("")
     }
 
     /// Returns the alerts that fire, as its API lists them.
-    pub(crate) fn alerts(&self) -> Vec<Value> {
+    pub fn alerts(&self) -> Vec<Value> {
         Client::new(self.0.address).json("/api/v2/alerts").as_array().expect("alerts are a list").clone()
     }
 }
 
 /// Returns the command `promtool`, or `None` if the test must be skipped.
-pub(crate) fn promtool() -> Option<Command> {
+pub fn promtool() -> Option<Command> {
     is_installed("promtool").then(|| Command::new("promtool"))
 }
 

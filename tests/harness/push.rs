@@ -13,15 +13,15 @@ use super::{Client, Reply};
 
 /// A log record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Record {
+pub struct Record {
     /// Nanoseconds since the epoch.
-    pub(crate) at: u64,
-    pub(crate) line: String,
+    pub at: u64,
+    pub line: String,
 }
 
 /// A push protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Protocol {
+pub enum Protocol {
     LokiJson,
     LokiProtobuf,
     OtlpJson,
@@ -31,11 +31,10 @@ pub(crate) enum Protocol {
 
 impl Protocol {
     /// All protocols.
-    pub(crate) const ALL: [Self; 5] =
-        [Self::LokiJson, Self::LokiProtobuf, Self::OtlpJson, Self::OtlpProtobuf, Self::Lines];
+    pub const ALL: [Self; 5] = [Self::LokiJson, Self::LokiProtobuf, Self::OtlpJson, Self::OtlpProtobuf, Self::Lines];
 
     /// Returns a selector for the records that `app` pushed with this protocol.
-    pub(crate) fn selector(self, app: &str) -> String {
+    pub fn selector(self, app: &str) -> String {
         match self {
             Self::LokiJson | Self::LokiProtobuf | Self::Lines => format!("{{app={app:?}}}"),
             Self::OtlpJson | Self::OtlpProtobuf => format!("{{service_name={app:?}}}"),
@@ -43,7 +42,7 @@ impl Protocol {
     }
 
     /// Returns the path for pushes. With [`Self::Lines`], it includes the label `app`.
-    pub(crate) fn path(self, app: &str) -> String {
+    pub fn path(self, app: &str) -> String {
         match self {
             Self::LokiJson | Self::LokiProtobuf => "/loki/api/v1/push".to_owned(),
             Self::OtlpJson | Self::OtlpProtobuf => "/otlp/v1/logs".to_owned(),
@@ -52,7 +51,7 @@ impl Protocol {
     }
 
     /// Returns the media type of the body.
-    pub(crate) fn content_type(self) -> &'static str {
+    pub fn content_type(self) -> &'static str {
         match self {
             Self::LokiJson | Self::OtlpJson => "application/json",
             Self::LokiProtobuf | Self::OtlpProtobuf => "application/x-protobuf",
@@ -61,7 +60,7 @@ impl Protocol {
     }
 
     /// Returns the status of a successful push.
-    pub(crate) fn good_status(self) -> u16 {
+    pub fn good_status(self) -> u16 {
         match self {
             Self::OtlpJson | Self::OtlpProtobuf => 200,
             Self::LokiJson | Self::LokiProtobuf | Self::Lines => 204,
@@ -69,7 +68,7 @@ impl Protocol {
     }
 
     /// Encodes `records` as a request body.
-    pub(crate) fn encode(self, app: &str, records: &[Record]) -> Vec<u8> {
+    pub fn encode(self, app: &str, records: &[Record]) -> Vec<u8> {
         match self {
             Self::LokiJson => loki_json(app, records),
             Self::LokiProtobuf => loki_protobuf(app, records),
@@ -80,19 +79,13 @@ impl Protocol {
     }
 
     /// Pushes records. `parameters`, such as `copies=3`, are added to the path.
-    pub(crate) fn push(
-        self,
-        client: &Client,
-        app: &str,
-        records: &[Record],
-        parameters: &str,
-    ) -> Result<Reply, ureq::Error> {
+    pub fn push(self, client: &Client, app: &str, records: &[Record], parameters: &str) -> Result<Reply, ureq::Error> {
         let path = with_parameters(self.path(app), parameters);
         client.post(&path, &[("content-type", self.content_type())], &self.encode(app, records))
     }
 
     /// Pushes records in a body compressed with gzip.
-    pub(crate) fn push_gzip(self, client: &Client, app: &str, records: &[Record]) -> Result<Reply, ureq::Error> {
+    pub fn push_gzip(self, client: &Client, app: &str, records: &[Record]) -> Result<Reply, ureq::Error> {
         let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
         gzip.write_all(&self.encode(app, records)).expect("writing to memory succeeds");
         let body = gzip.finish().expect("writing to memory succeeds");
@@ -100,7 +93,7 @@ impl Protocol {
     }
 
     /// Pushes records and panics unless all are accepted. Returns the number of copies.
-    pub(crate) fn push_well(self, client: &Client, app: &str, records: &[Record]) -> u64 {
+    pub fn push_well(self, client: &Client, app: &str, records: &[Record]) -> u64 {
         let reply = self.push(client, app, records, "").unwrap_or_else(|error| panic!("{self:?}: {error}"));
         assert_eq!(reply.status, self.good_status(), "{self:?}: {}", reply.text());
         reply.copies()
@@ -109,7 +102,7 @@ impl Protocol {
 
 /// Returns `count` records in order, one to two minutes old. Each has a line and a timestamp that are unique in this
 /// process.
-pub(crate) fn records(count: usize) -> Vec<Record> {
+pub fn records(count: usize) -> Vec<Record> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let from = NEXT.fetch_add(count as u64, Ordering::Relaxed);
     let base = base_nanos();
@@ -122,7 +115,7 @@ pub(crate) fn records(count: usize) -> Vec<Record> {
 }
 
 /// Returns the current time in nanoseconds since the epoch.
-pub(crate) fn now_nanos() -> u64 {
+pub fn now_nanos() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is past 1970");
     u64::try_from(now.as_nanos()).expect("the clock is before 2554")
 }

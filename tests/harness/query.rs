@@ -9,25 +9,25 @@ use super::{Client, SHORT_TIMEOUT, eventually};
 
 /// The result of all pages.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Found {
+pub struct Found {
     /// The number of times that each line was found.
-    pub(crate) lines: BTreeMap<String, u64>,
+    pub lines: BTreeMap<String, u64>,
     /// Whether every page was marked as complete.
-    pub(crate) complete: bool,
+    pub complete: bool,
     /// The distinct warnings of all pages.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 impl Found {
     /// Fails unless all lines in `wanted` were found.
-    pub(crate) fn assert_has<'a>(&self, wanted: impl IntoIterator<Item = &'a str>) {
+    pub fn assert_has<'a>(&self, wanted: impl IntoIterator<Item = &'a str>) {
         let missing: Vec<&str> = wanted.into_iter().filter(|line| !self.lines.contains_key(*line)).collect();
         let told = if self.complete { "the answer is marked as complete".to_owned() } else { self.warnings.join("; ") };
         assert!(missing.is_empty(), "{} lines are missing, the first is {:?}; {told}", missing.len(), missing[0]);
     }
 
     /// Fails if a line was found twice or is not in `pushed`.
-    pub(crate) fn assert_nothing_else<'a>(&self, pushed: impl IntoIterator<Item = &'a str>) {
+    pub fn assert_nothing_else<'a>(&self, pushed: impl IntoIterator<Item = &'a str>) {
         let pushed: BTreeSet<&str> = pushed.into_iter().collect();
         let phantom = self.lines.keys().find(|line| !pushed.contains(line.as_str()));
         assert_eq!(phantom, None, "never pushed");
@@ -36,14 +36,14 @@ impl Found {
     }
 
     /// Fails unless every page was marked as complete, without warnings.
-    pub(crate) fn assert_complete(&self) {
+    pub fn assert_complete(&self) {
         assert!(self.complete && self.warnings.is_empty(), "{}", self.warnings.join("; "));
     }
 }
 
 /// Returns all matching records of the last hours. Panics unless every answer is a 200. The records need distinct
 /// timestamps, because each page starts after the last timestamp of the previous one.
-pub(crate) fn find_all(client: &Client, selector: &str) -> Found {
+pub fn find_all(client: &Client, selector: &str) -> Found {
     let mut found = Found { complete: true, ..Found::default() };
     let end = (now_nanos() + 60_000_000_000).to_string();
     let mut start = now_nanos() - HOURS_BACK * 3_600_000_000_000;
@@ -73,7 +73,7 @@ pub(crate) fn find_all(client: &Client, selector: &str) -> Found {
 }
 
 /// Returns the number of matching records of the last hours, according to `count_over_time`.
-pub(crate) fn count(client: &Client, selector: &str) -> u64 {
+pub fn count(client: &Client, selector: &str) -> u64 {
     let query = format!("sum(count_over_time({selector}[{HOURS_BACK}h]))");
     let reply = client.get_with("/loki/api/v1/query", &[("query", &query)]);
     let reply = reply.unwrap_or_else(|error| panic!("{}: {error}", client.url("")));
@@ -85,7 +85,7 @@ pub(crate) fn count(client: &Client, selector: &str) -> u64 {
 }
 
 /// Waits until the mesh has recorded an event of this kind whose line contains `text`. Returns the number of such events.
-pub(crate) fn wait_event(client: &Client, event: &str, text: &str) -> usize {
+pub fn wait_event(client: &Client, event: &str, text: &str) -> usize {
     let form = format!(r#"query={{service_name="logmesh"}} |= "{text}" | event="{event}""#);
     eventually(SHORT_TIMEOUT, &form, || {
         let reply = client.post("/loki/api/v1/query_range", &[("x-scope-orgid", "logmesh:events")], form.as_bytes());

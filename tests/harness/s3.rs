@@ -1,10 +1,7 @@
 //! A bucket on a real S3 server, behind a proxy that counts and injects faults. Everything listens on loopback.
 
-#[path = "s3/proxy.rs"]
 mod proxy;
-#[path = "s3/rules.rs"]
 mod rules;
-#[path = "s3/server.rs"]
 mod server;
 
 use std::process::Command;
@@ -14,14 +11,14 @@ use logmesh_bucket::{Access, Bucket, Keys};
 use tokio::runtime::{Builder, Runtime};
 
 use self::proxy::Proxy;
-pub(crate) use self::proxy::{Fault, Request, Traffic};
-pub(crate) use self::rules::{Class, Lock};
-pub(crate) use self::server::is_seaweedfs;
+pub use self::proxy::{Fault, Request, Traffic};
+pub use self::rules::{Class, Lock};
+pub use self::server::is_seaweedfs;
 use self::server::{KEY_ID, SECRET};
 use super::{Certificate, binary};
 
 /// An empty bucket of its own for a test. Dropping it deletes its large objects.
-pub(crate) struct S3 {
+pub struct S3 {
     name: String,
     proxy: Proxy,
     /// Bypasses the proxy.
@@ -30,12 +27,12 @@ pub(crate) struct S3 {
 
 impl S3 {
     /// Creates a bucket. The first call installs and starts the server, which ends with the tests.
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         Self::create(None)
     }
 
     /// Like [`S3::start`], with TLS at the proxy.
-    pub(crate) fn start_secure(certificate: &Certificate) -> Self {
+    pub fn start_secure(certificate: &Certificate) -> Self {
         Self::create(Some(certificate))
     }
 
@@ -47,27 +44,27 @@ impl S3 {
     }
 
     /// Returns `s3://BUCKET/PREFIX`.
-    pub(crate) fn location(&self, prefix: &str) -> String {
+    pub fn location(&self, prefix: &str) -> String {
         format!("s3://{}/{prefix}", self.name)
     }
 
     /// Returns the address of the proxy.
-    pub(crate) fn endpoint(&self) -> &str {
+    pub fn endpoint(&self) -> &str {
         self.proxy.url()
     }
 
     /// Returns the keys and the endpoint as environment variables, for nodes and commands.
-    pub(crate) fn variables(&self) -> [(&'static str, &str); 3] {
+    pub fn variables(&self) -> [(&'static str, &str); 3] {
         [("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET), ("AWS_ENDPOINT_URL", self.endpoint())]
     }
 
     /// Returns the keys and the endpoint for [`Bucket::open`].
-    pub(crate) fn access(&self) -> Access {
+    pub fn access(&self) -> Access {
         access(self.endpoint().into())
     }
 
     /// Returns the command `logmesh` with [`S3::variables`], and without the settings of this process.
-    pub(crate) fn logmesh(&self) -> Command {
+    pub fn logmesh(&self) -> Command {
         let mut command = Command::new(binary());
         super::node::without_settings(&mut command);
         command.envs(self.variables());
@@ -75,53 +72,53 @@ impl S3 {
     }
 
     /// Panics if a text, such as a log, contains one of the keys.
-    pub(crate) fn assert_no_keys(&self, text: &str) {
+    pub fn assert_no_keys(&self, text: &str) {
         assert!(!text.contains(KEY_ID) && !text.contains(SECRET), "a key appears in: {text}");
     }
 
     /// Sets the fault for all further requests.
-    pub(crate) fn set_fault(&self, fault: Fault) {
+    pub fn set_fault(&self, fault: Fault) {
         self.proxy.set_fault(fault);
     }
 
     /// Moves the objects below a directory to a storage class, as a lifecycle rule does. An upload moves an object back.
-    pub(crate) fn move_to(&self, prefix: &str, class: Class) {
+    pub fn move_to(&self, prefix: &str, class: Class) {
         let keys = self.keys(prefix);
         self.proxy.change_rules(|rules| rules.classes.extend(keys.into_iter().map(|key| (key, class))));
     }
 
     /// Turns on Object Lock.
-    pub(crate) fn lock(&self, lock: Lock) {
+    pub fn lock(&self, lock: Lock) {
         self.proxy.change_rules(|rules| rules.lock = Some(lock));
     }
 
     /// Returns the requests that have reached the proxy, including refused ones.
-    pub(crate) fn traffic(&self) -> Traffic {
+    pub fn traffic(&self) -> Traffic {
         self.proxy.traffic(false)
     }
 
     /// Like [`S3::traffic`], and starts counting again.
-    pub(crate) fn take_traffic(&self) -> Traffic {
+    pub fn take_traffic(&self) -> Traffic {
         self.proxy.traffic(true)
     }
 
     /// Returns the whole keys below a directory. Like the following functions, it bypasses the proxy.
-    pub(crate) fn keys(&self, prefix: &str) -> Vec<String> {
+    pub fn keys(&self, prefix: &str) -> Vec<String> {
         wait(self.direct.list(prefix)).expect("the server lists").into_iter().map(|listed| listed.name).collect()
     }
 
     /// Reads an object.
-    pub(crate) fn get(&self, key: &str) -> Vec<u8> {
+    pub fn get(&self, key: &str) -> Vec<u8> {
         wait(self.direct.get(key)).expect("the object exists").into()
     }
 
     /// Writes or replaces an object.
-    pub(crate) fn put(&self, key: &str, bytes: &[u8]) {
+    pub fn put(&self, key: &str, bytes: &[u8]) {
         wait(self.direct.put(key, bytes.to_vec().into())).expect("the server stores");
     }
 
     /// Deletes an object.
-    pub(crate) fn delete(&self, key: &str) {
+    pub fn delete(&self, key: &str) {
         wait(self.direct.delete(key)).expect("the server deletes");
     }
 }
@@ -136,7 +133,7 @@ impl Drop for S3 {
 }
 
 /// Runs an operation of a [`Bucket`] to its end.
-pub(crate) fn wait<T>(operation: impl Future<Output = T>) -> T {
+pub fn wait<T>(operation: impl Future<Output = T>) -> T {
     static RUNTIME: LazyLock<Runtime> =
         LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("threads start"));
     RUNTIME.block_on(operation)

@@ -11,30 +11,26 @@ use tungstenite::{Error, HandshakeError, Message, WebSocket};
 use super::{Client, Stream};
 
 /// An open tail.
-pub(crate) struct Tail {
+pub struct Tail {
     socket: WebSocket<Box<dyn Stream>>,
 }
 
 /// Everything that a tail has received.
 #[derive(Debug, Default)]
-pub(crate) struct Received {
+pub struct Received {
     /// The number of times that each line was received.
-    pub(crate) lines: BTreeMap<String, u32>,
+    pub lines: BTreeMap<String, u32>,
     /// The timestamps of the entries, in the order of arrival.
-    pub(crate) times: Vec<u64>,
+    pub times: Vec<u64>,
     /// The number of entries reported as dropped.
-    pub(crate) dropped: usize,
+    pub dropped: usize,
     /// The last frame.
-    pub(crate) frame: Value,
+    pub frame: Value,
 }
 
 impl Tail {
     /// Opens a live tail, which receives new records. On failure, returns the HTTP status and the message of the node.
-    pub(crate) fn open(
-        client: &Client,
-        params: &[(&str, &str)],
-        headers: &[(&str, &str)],
-    ) -> Result<Self, (u16, String)> {
+    pub fn open(client: &Client, params: &[(&str, &str)], headers: &[(&str, &str)]) -> Result<Self, (u16, String)> {
         let query =
             params.iter().map(|(name, value)| format!("{name}={}", encode(value))).collect::<Vec<_>>().join("&");
         let url = client.url(&format!("/loki/api/v1/tail?{query}")).replacen("http", "ws", 1);
@@ -55,7 +51,7 @@ impl Tail {
     }
 
     /// Reads frames until `enough` returns true. Panics with `what` after `deadline`.
-    pub(crate) fn read_until(
+    pub fn read_until(
         &mut self,
         received: &mut Received,
         deadline: Duration,
@@ -96,7 +92,7 @@ impl Received {
     }
 
     /// Fails unless exactly `lines` were received, each once.
-    pub(crate) fn assert_exactly<'a>(&self, lines: impl IntoIterator<Item = &'a str>) {
+    pub fn assert_exactly<'a>(&self, lines: impl IntoIterator<Item = &'a str>) {
         let wanted: BTreeMap<String, u32> = lines.into_iter().map(|line| (line.to_owned(), 1)).collect();
         assert_eq!(self.lines, wanted);
     }

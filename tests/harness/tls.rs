@@ -15,20 +15,20 @@ use super::run_logmesh;
 
 /// The paths of a self-signed certificate and its key.
 #[derive(Clone, Debug)]
-pub(crate) struct Certificate {
-    pub(crate) cert: String,
-    pub(crate) key: String,
+pub struct Certificate {
+    pub cert: String,
+    pub key: String,
     der: CertificateDer<'static>,
 }
 
 impl Certificate {
     /// Creates the files in `directory` with `logmesh keygen --tls`.
-    pub(crate) fn generate(directory: &Path) -> Self {
+    pub fn generate(directory: &Path) -> Self {
         Self::generate_with(directory, &[])
     }
 
     /// Like [`Certificate::generate`], with more flags for the command.
-    pub(crate) fn generate_with(directory: &Path, flags: &[&str]) -> Self {
+    pub fn generate_with(directory: &Path, flags: &[&str]) -> Self {
         let directory = directory.to_string_lossy();
         let (status, _, log) = run_logmesh(&[&["keygen", "--tls", "--out", &directory], flags].concat());
         assert!(status.success(), "logmesh keygen --tls: {log}");
@@ -37,7 +37,7 @@ impl Certificate {
     }
 
     /// Returns the configuration of a server with this certificate.
-    pub(crate) fn server(&self) -> Arc<rustls::ServerConfig> {
+    pub fn server(&self) -> Arc<rustls::ServerConfig> {
         let key = rustls::pki_types::PrivateKeyDer::from_pem_file(&self.key).expect("the key can be read");
         let builder = rustls::ServerConfig::builder_with_provider(Arc::new(default_provider()));
         let builder = builder.with_safe_default_protocol_versions().expect("ring supports them").with_no_client_auth();
@@ -45,12 +45,12 @@ impl Certificate {
     }
 
     /// Returns a TLS client on `socket` that trusts this certificate and offers `protocol` with ALPN.
-    pub(crate) fn connect(&self, socket: TcpStream, protocol: &[u8]) -> StreamOwned<ClientConnection, TcpStream> {
+    pub fn connect(&self, socket: TcpStream, protocol: &[u8]) -> StreamOwned<ClientConnection, TcpStream> {
         self.connect_to("localhost", socket, protocol)
     }
 
     /// Like [`Certificate::connect`], for a client that expects the certificate to have this name.
-    pub(crate) fn connect_to(
+    pub fn connect_to(
         &self,
         name: &str,
         socket: TcpStream,
@@ -67,7 +67,7 @@ impl Certificate {
     }
 
     /// Returns the configuration of an HTTP client that trusts this certificate.
-    pub(crate) fn trusted(&self) -> TlsConfig {
+    pub fn trusted(&self) -> TlsConfig {
         let roots = [ureq::tls::Certificate::from_der(&self.der).to_owned()];
         let provider = Arc::new(default_provider());
         TlsConfig::builder().unversioned_rustls_crypto_provider(provider).root_certs(roots.into()).build()
@@ -75,7 +75,7 @@ impl Certificate {
 }
 
 /// A connection with or without TLS.
-pub(crate) trait Stream: Read + Write + Send {
+pub trait Stream: Read + Write + Send {
     /// Returns the socket below TLS.
     fn socket(&self) -> &TcpStream;
 }

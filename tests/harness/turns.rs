@@ -13,9 +13,11 @@ use std::sync::{Condvar, LazyLock, Mutex, MutexGuard};
 use std::thread;
 use std::time::Instant;
 
+use crate::binary::{binary, cache_directory};
+
 /// How much of the machine a test needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Weight {
+pub enum Weight {
     /// Mostly waits, or ends within a few seconds.
     Light,
     /// Keeps a core busy.
@@ -27,7 +29,7 @@ pub(crate) enum Weight {
 
 /// A test's share of the machine. Dropping it lets the next tests start.
 #[must_use]
-pub(crate) struct Turn {
+pub struct Turn {
     weight: Weight,
     queued: Instant,
     started: Instant,
@@ -42,8 +44,10 @@ struct Machine {
 
 impl Weight {
     /// Waits until the machine has capacity for this test.
-    pub(crate) fn turn(self) -> Turn {
+    pub fn turn(self) -> Turn {
         assert!(!HAS_TURN.replace(true), "a test takes one turn, because a second one could wait for the first");
+        // Builds the binary before any deadline runs.
+        binary();
         let (queued, place) = (Instant::now(), (Reverse(self), test_name()));
         let mut machine = machine();
         machine.queue.insert(place.clone());
@@ -111,7 +115,7 @@ thread_local! {
 static CHANGED: Condvar = Condvar::new();
 /// The seconds that each test of the last run waited, ran and computed.
 static TIMES: LazyLock<Option<File>> = LazyLock::new(|| {
-    let mut file = File::create(concat!(env!("CARGO_TARGET_TMPDIR"), "/e2e-times.tsv")).ok()?;
+    let mut file = File::create(cache_directory().join("e2e-times.tsv")).ok()?;
     file.write_all(b"waited\tran\tcpu\tweight\ttest\n").ok().map(|()| file)
 });
 static ALL_UNITS: LazyLock<usize> =

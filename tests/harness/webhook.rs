@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::{Certificate, SHORT_TIMEOUT, eventually};
 
 /// An HTTP server that takes every path. It stops when it is dropped.
-pub(crate) struct Webhook {
+pub struct Webhook {
     address: SocketAddr,
     scheme: &'static str,
     shared: Arc<Mutex<Shared>>,
@@ -27,18 +27,18 @@ struct Shared {
 
 /// A request that has arrived.
 #[derive(Clone, Debug)]
-pub(crate) struct Request {
+pub struct Request {
     /// With the query.
-    pub(crate) path: String,
+    pub path: String,
     /// By their names in lower case.
-    pub(crate) headers: BTreeMap<String, String>,
-    pub(crate) body: Vec<u8>,
-    pub(crate) at: Instant,
+    pub headers: BTreeMap<String, String>,
+    pub body: Vec<u8>,
+    pub at: Instant,
 }
 
 /// The reaction to requests.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub enum Answer {
     /// The body of the answer quotes the path and the headers of the request, as error pages do.
     Status(u16),
     /// Like `Status`, with this line among the headers.
@@ -49,17 +49,17 @@ pub(crate) enum Answer {
 
 impl Webhook {
     /// Starts a server that answers with status 200.
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         Self::start_on(Ipv4Addr::LOCALHOST.into())
     }
 
     /// Starts a server on another address of this machine, for nodes in network namespaces.
-    pub(crate) fn start_on(ip: IpAddr) -> Self {
+    pub fn start_on(ip: IpAddr) -> Self {
         Self::listen(ip, None)
     }
 
     /// Starts a server for HTTPS.
-    pub(crate) fn start_secure(certificate: &Certificate) -> Self {
+    pub fn start_secure(certificate: &Certificate) -> Self {
         Self::listen(Ipv4Addr::LOCALHOST.into(), Some(certificate.server()))
     }
 
@@ -81,27 +81,27 @@ impl Webhook {
     }
 
     /// Returns the address, without a path.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("{}://{}", self.scheme, self.address)
     }
 
     /// Sets the reaction to further requests.
-    pub(crate) fn answer(&self, answer: Answer) {
+    pub fn answer(&self, answer: Answer) {
         lock(&self.shared).answer = answer;
     }
 
     /// Returns all requests so far, whatever their answer was.
-    pub(crate) fn requests(&self) -> Vec<Request> {
+    pub fn requests(&self) -> Vec<Request> {
         lock(&self.shared).requests.clone()
     }
 
     /// Returns the first request that `is_wanted` accepts. Waits for it if necessary.
-    pub(crate) fn wait_for(&self, is_wanted: impl Fn(&Request) -> bool) -> Request {
+    pub fn wait_for(&self, is_wanted: impl Fn(&Request) -> bool) -> Request {
         eventually(SHORT_TIMEOUT, "a request at the webhook", || self.requests().into_iter().find(&is_wanted))
     }
 
     /// Returns the alerts of all requests, in the format of a webhook or of Alertmanager's API.
-    pub(crate) fn alerts(&self) -> Vec<Value> {
+    pub fn alerts(&self) -> Vec<Value> {
         let alerts = |body: Value| body.get("alerts").unwrap_or(&body).as_array().cloned().unwrap_or_default();
         self.requests().iter().map(Request::json).flat_map(alerts).collect()
     }
@@ -117,12 +117,12 @@ impl Drop for Webhook {
 
 impl Request {
     /// Returns the body as JSON, or null.
-    pub(crate) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
     /// Returns the body as text.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 }

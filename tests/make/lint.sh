@@ -2,7 +2,7 @@
 # Checks that .ci/lint/run.sh rejects a faulty new file in each language, and accepts exempt files and untyped tests.
 set -euo pipefail
 
-lint=$(realpath "$(dirname "$0")/../.ci/lint/run.sh")
+lint=$(realpath "$(dirname "$0")/../../.ci/lint/run.sh")
 if [[ -n ${CARGO_TARGET_DIR:-} ]]; then CARGO_TARGET_DIR=$(realpath -m "$CARGO_TARGET_DIR"); fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -16,9 +16,9 @@ write() {
 
 write tests/untyped.py 'def double(number):\n    return 2 * number'
 write tests/untyped.mjs 'export const double = number => 2 * number;'
-write tests/senders/send.py 'import os'
-write tests/page/browser.mjs 'export const half = number => number / 2;\nconst unused = 1;'
-write deploy/typed.ts 'import { half } from "../tests/page/browser.mjs";\nexport const one: number = half(2);'
+write tests/e2e/ingest/senders/send.py 'import os'
+write tests/e2e/interface/page/browser.mjs 'export const half = number => number / 2;\nconst unused = 1;'
+write deploy/typed.ts 'import { half } from "../tests/e2e/interface/page/browser.mjs";\nexport const one: number = half(2);'
 bash "$lint"
 
 write tests/unused.py 'import os'

@@ -8,7 +8,7 @@ set -euo pipefail
 
 release=${1:?name the commit of a release, such as d5ca4a2}
 
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 binary=$target/previous/$release/logmesh
 if [[ ! -x $binary ]]; then

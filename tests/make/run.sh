@@ -4,8 +4,8 @@
 #
 # Cargo would run one test binary after the other, and wait for its lock while another build has it.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-source tests/steps.sh
+cd "$(dirname "$0")/../.."
+source tests/make/steps.sh
 
 messages=$1 logmesh=$2
 

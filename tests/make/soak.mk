@@ -3,11 +3,11 @@
 ## Soak
 
 # Each target in this file whose name begins with `soak-`, and the benchmarks that fail if they miss their target.
-SOAKS := $(shell sed -n 's/^\(soak-[a-z0-9-]*\):.*/\1/p' tests/soak.mk) bench-archive bench-backup bench-entry bench-rules
+SOAKS := $(shell sed -n 's/^\(soak-[a-z0-9-]*\):.*/\1/p' tests/make/soak.mk) bench-archive bench-backup bench-entry bench-rules
 
 soak: $(SOAKS) ## run all of this group and four benchmarks, which takes hours
 
-soak-aged: setup ## upgrade, restart, heal, erase and restore a mesh with a month of data (tests/aged.rs lists its variables)
+soak-aged: setup ## upgrade, restart, heal, erase and restore a mesh with a month of data (tests/e2e/mesh/aged.rs lists its variables)
 	$(MEASURE) aged:: -- --ignored --nocapture
 
 soak-alerts: setup-tests ## kill nodes 20 times while Alertmanager and Prometheus receive alerts and samples
@@ -34,7 +34,7 @@ soak-experiment: setup-tests ## check the tables for experiments against SciPy a
 soak-quality: setup-tests ## check the reference for the quality of models against scikit-learn and Fairlearn
 	python3 -m venv $(STATISTICS)
 	$(STATISTICS)/bin/pip install --quiet --no-compile numpy==2.4.6 scikit-learn==1.9.1 fairlearn==0.15.0
-	$(STATISTICS)/bin/python -B tests/quality/reference.py | diff - tests/quality/reference.jsonl
+	$(STATISTICS)/bin/python -B tests/e2e/analysis/quality/reference.py | diff - tests/e2e/analysis/quality/reference.jsonl
 
 soak-export: setup-tests ## read an export with Spark and ClickHouse from PyPI (needs Java 17 or later)
 	@command -v java >/dev/null || bash deploy/setup.sh format-tests
@@ -131,7 +131,7 @@ soak-upgrade: setup-tests previous ## upgrade a running mesh from each release, 
 RELEASES := d39dcb6 d5ca4a2 393e3fe be52001
 
 previous: setup ## build them, which takes minutes, but only once
-	@for release in $(RELEASES); do bash tests/previous.sh $$release || exit; done
+	@for release in $(RELEASES); do bash tests/make/previous.sh $$release || exit; done
 
 record-release: setup-tests ## store the data, answers and interface of RELEASE=COMMIT in tests/releases/, for `make test`
 	LOGMESH_TEST_RELEASE=$(or $(RELEASE),$(error name the commit, as in RELEASE=d5ca4a2)) \

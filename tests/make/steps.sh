@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Functions for .ci/run and tests/run.sh. They run the steps of a check, some in the background, and report each one's time.
+# Functions for .ci/run and tests/make/run.sh. They run the steps of a check, some in the background, and report each one's time.
 
 logs=$(mktemp -d)
 trap 'rm -r "$logs"' EXIT

@@ -56,7 +56,7 @@ step "Build the package, and one with release d39dcb6"
 mv "$(pack deb | tail -1)" "$work/logmesh.deb"
 # That release had no package. It gets today's scripts, and a configuration that it understands.
 dpkg-deb --raw-extract "$work/logmesh.deb" "$work/previous"
-install "$(bash tests/previous.sh d39dcb6)" "$work/previous/usr/bin/logmesh"
+install "$(bash tests/make/previous.sh d39dcb6)" "$work/previous/usr/bin/logmesh"
 printf '[node]\ndata = "/var/lib/logmesh"\n' >"$work/previous/usr/share/logmesh/logmesh.toml"
 sed -i 's/^Version: .*/&~previous/' "$work/previous/DEBIAN/control"
 dpkg-deb -Znone --build "$work/previous" "$work/previous.deb"

@@ -1,6 +1,5 @@
 //! Tests that the index of a store never makes a query skip a block with a passing line, and that it skips the others.
 
-#[path = "skipping/escapes.rs"]
 mod escapes;
 
 use std::ops::ControlFlow;

@@ -31,10 +31,7 @@ fn make_lists_each_target() {
 
 #[test]
 fn each_end_to_end_test_takes_a_turn() {
-    let modules = read("tests/e2e.rs");
-    let is_end_to_end =
-        |test: &Test| modules.contains(&format!("mod {};", test.path.split(':').next().unwrap_or_default()));
-    let all: Vec<Test> = tests("tests").into_iter().filter(is_end_to_end).collect();
+    let all = tests("tests/e2e");
     assert!(all.len() > 300, "only {} tests were found", all.len());
     for Test { path, text } in all {
         let turn = if text.contains("Namespaces::make") { "Weight::Alone.turn()" } else { ".turn()" };

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::harness::size_from_env;
 use crate::sender::{Answer, Lines, Load};
 use crate::system::{Program, Question, System};
 use crate::table::{Figures, compare, quantile};
+use logmesh_tests::size_from_env;
 
 /// Measures the CPU time of pushes with their sealing, and searches right after them.
 pub(crate) fn small(lines: &Lines, nodes: usize, (records_in_push, rate): (u64, u64)) {

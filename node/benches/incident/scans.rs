@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::harness::{FaultyDisk, LONG_TIMEOUT, now_nanos};
 use crate::sender::{Lines, Load};
 use crate::system::{CACHE, Program, Question, System};
 use crate::table::{Figures, compare, quantile};
+use logmesh_tests::{FaultyDisk, LONG_TIMEOUT, now_nanos};
 
 /// Measures a scan of six nodes with 60 MB each. Five share one core, and the sixth has the other. Only a mesh without faults
 /// is compared with the baseline, which can take minutes with them.

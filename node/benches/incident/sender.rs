@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use logmesh_generate::{Generator, Kind};
 
-use crate::harness::now_nanos;
 use crate::system::System;
+use logmesh_tests::now_nanos;
 
 /// Lines of an application as JSON strings. There are more than an extent has, so that repeating them saves no space.
 pub(crate) struct Lines(Vec<String>);

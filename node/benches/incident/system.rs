@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::harness::{Client, Mesh, NodePlan, SHORT_TIMEOUT, binary, cpu_seconds_of, eventually, free_address};
+use logmesh_tests::{Client, Mesh, NodePlan, SHORT_TIMEOUT, binary, cpu_seconds_of, eventually, free_address};
 
 /// A binary to measure.
 pub(crate) enum Program {

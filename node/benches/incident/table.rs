@@ -1,7 +1,7 @@
 //! Runs a measurement on several systems in turn, and prints the medians.
 
-use crate::harness::size_from_env;
 use crate::system::Program;
+use logmesh_tests::size_from_env;
 
 /// The results of one run, each with its name and unit.
 pub(crate) type Figures = Vec<(String, f64)>;

@@ -72,7 +72,7 @@ fn each_new_error_of_real_programs_is_one_alert() {
     let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, &[]);
     let past = Past::of(&mesh);
-    let samples: toml::Value = toml::from_str(include_str!("../formats/samples/captured.toml")).unwrap();
+    let samples: toml::Value = toml::from_str(include_str!("../ingest/formats/samples/captured.toml")).unwrap();
     let errors =
         samples["format"].as_array().unwrap().iter().filter(|sample| sample.get("level") == Some(&"error".into()));
     let errors: Vec<&str> = errors.map(|sample| sample["text"].as_str().unwrap()).collect();

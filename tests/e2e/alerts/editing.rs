@@ -5,9 +5,9 @@ use std::thread;
 use serde_json::{Value, json};
 
 use super::receivers::{run, succeed};
+use crate::access::tokens::create;
 use crate::harness::webhook::Webhook;
 use crate::harness::{Client, Mesh, Weight};
-use crate::tokens::create;
 
 #[test]
 fn a_new_rule_has_its_labels_and_names_its_receivers() {

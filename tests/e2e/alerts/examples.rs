@@ -91,4 +91,4 @@ fn matches(pattern: &str, text: &str) -> BTreeSet<String> {
 const ALERT: &str = r"Logmesh[A-Z]\w+";
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/examples/prometheus-rules.yaml");
 const DASHBOARD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/examples/grafana-dashboard.json");
-const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/alerts/prometheus-rules.test.yaml");
+const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/alerts/prometheus-rules.test.yaml");

@@ -1,6 +1,6 @@
 # Cases for `promtool test rules`. The series ALERTS says which alerts fire, so each case also shows that no other does.
 rule_files:
-  - ../../deploy/examples/prometheus-rules.yaml
+  - ../../../deploy/examples/prometheus-rules.yaml
 evaluation_interval: 1m
 tests:
   - name: a rolling restart of half an hour raises no alert

@@ -4,9 +4,9 @@ use std::fs;
 
 use serde_json::{Value, json};
 
+use crate::access::tokens::create;
 use crate::harness::webhook::{Answer, Webhook};
 use crate::harness::{Certificate, Mesh, Node, SHORT_TIMEOUT, Weight, eventually, run_logmesh};
-use crate::tokens::create;
 
 #[test]
 fn secrets_reach_their_receiver_and_nothing_else() {

@@ -189,7 +189,7 @@ fn a_token_with_a_selector_has_its_own_rules_and_changes_are_audited() {
 fn a_token_with_a_selector_inherits_nothing_from_a_removed_group() {
     let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[("LOGMESH_HTTP_AUTH", "tokens")]);
-    let token = crate::tokens::create(&mesh.nodes[0], "--right read,alert --selector {team=`cart`}");
+    let token = crate::access::tokens::create(&mesh.nodes[0], "--right read,alert --selector {team=`cart`}");
     let (admin, cart) = (mesh.client(0), mesh.client(0).with_token(&token));
     for team in ["cart", "bank"] {
         push(&admin, "default", json!({ "team": team }), "a line");

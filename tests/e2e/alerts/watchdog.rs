@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 
 use super::receivers::succeed;
 use super::routes::{load, push};
-use crate::bounds::SmallDisk;
 use crate::harness::webhook::Webhook;
 use crate::harness::{LONG_TIMEOUT, Mesh, NodePlan, Protocol, Weight, eventually, records, skip};
+use crate::limits::bounds::SmallDisk;
 
 #[test]
 fn a_lost_node_is_reported_once_and_a_short_lived_one_never() {

@@ -172,7 +172,7 @@ fn a_rare_feature_that_is_rounded_to_zero_fails_and_a_member_number_is_an_id() {
         let (delay, failed) = (if is_rare { 100 + at * 7 % 900 } else { 0 }, u8::from(is_rare));
         json!([(now + at).to_string(), format!("v={version} member_no=m{} delay={delay} failed={failed}", at / 40)])
     };
-    crate::experiments::push(&mesh.client(0), &Vec::from_iter((0..4_000).map(line)));
+    crate::analysis::experiments::push(&mesh.client(0), &Vec::from_iter((0..4_000).map(line)));
     let canary = |rest| format!("compare {{app=\"shop\"}}|logfmt --by v --of 0,1 --check {rest}");
     let said = check(&mesh, 0, &canary("--fields delay"), (5, "delay (besides 0) is in 0.0% of the lines"));
     assert!(said.contains("member_no repeats"), "{said}");

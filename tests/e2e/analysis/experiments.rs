@@ -2,9 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[path = "experiments/bench.rs"]
 mod bench;
-#[path = "experiments/bench_quality.rs"]
 mod bench_quality;
 
 use std::collections::BTreeMap;

@@ -2,13 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[path = "export/bench.rs"]
 mod bench;
-#[path = "export/engines.rs"]
 mod engines;
-#[path = "export/reruns.rs"]
 mod reruns;
-#[path = "export/values.rs"]
 mod values;
 
 use std::collections::BTreeMap;

@@ -9,11 +9,11 @@ use std::process::Command;
 use logmesh_store::damage::search;
 use serde_json::{Value, json};
 
-use crate::damage::wait_sealed;
 use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Received, Tail, Weight, binary, count, eventually, now_nanos, run_logmesh,
 };
 use crate::installed;
+use crate::storage::damage::wait_sealed;
 
 #[test]
 fn a_value_of_one_mebibyte_is_whole_and_a_longer_one_keeps_its_ends() {
@@ -130,7 +130,7 @@ fn the_recipe_totals_tokens_and_cost_by_model_and_user() {
 fn the_last_message_of_the_official_instrumentation_is_found_and_shown() {
     let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, &[]);
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/clients/scripts/openai_chat.py");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/e2e/ingest/clients/scripts/openai_chat.py");
     for (service, conventions, content) in
         [("events", "", "true"), ("shop", "gen_ai_latest_experimental", "event_only")]
     {

@@ -4,9 +4,9 @@
 
 use serde_json::{Value, json};
 
-use crate::experiments::{SEALS_SOON, push, wait_sealed};
+use crate::access::tokens::create;
+use crate::analysis::experiments::{SEALS_SOON, push, wait_sealed};
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_nanos, run_logmesh};
-use crate::tokens::create;
 
 #[test]
 fn metrics_equal_those_of_scikit_learn_and_fairlearn_on_one_node_and_on_five_and_for_lines_sent_twice() {
@@ -222,7 +222,7 @@ fn the_panel_of_the_manual_is_saved_and_exported_and_a_misspelt_one_is_refused()
         let (_, out, errors) = run_logmesh(&["dashboard", "apply", file.to_str().unwrap(), "--node", &url]);
         out + &errors
     };
-    let manual = include_str!("../deploy/manual/quality.md");
+    let manual = include_str!("../../../deploy/manual/quality.md");
     let example = manual.split("```").filter_map(|part| part.strip_prefix("yaml")).last().unwrap();
     let exported = || run_logmesh(&["dashboard", "export", "Fraud", "--node", &url]).1;
     for (said, expected) in [

@@ -185,7 +185,7 @@ fn secure(program: impl AsRef<OsStr>, mesh: &Mesh, right: &str) -> Command {
 
 /// Returns the path of a test script.
 fn script(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/clients/scripts").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/e2e/ingest/clients/scripts").join(name)
 }
 
 fn json_of(arguments: &[&str]) -> Value {

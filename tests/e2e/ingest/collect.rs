@@ -49,7 +49,7 @@ fn a_late_line_is_collected_while_the_clock_is_in_doubt() {
     host.append("shop/a.log", "");
     let mut node = host.plan().set("LOGMESH_CONFIG", &host.path("logmesh.toml")).set("LOGMESH_RETENTION", "1d").start();
     node.wait_ready();
-    crate::clocks::restart_with_clock(&mut node, "+2h");
+    crate::mesh::clocks::restart_with_clock(&mut node, "+2h");
     // The first line is too old only by the clock that is in doubt.
     for hours_ago in [23, 0] {
         let at = jiff::Timestamp::now() - Duration::from_hours(hours_ago);
@@ -102,7 +102,7 @@ fn the_status_quotes_collected_records_only_to_their_readers() {
     let mut node = plan.start();
     node.wait_ready();
     for (scope, is_shown) in [("--tenant default", true), ("--tenant bank", false), ("--selector {a=`b`}", false)] {
-        let client = node.client().with_token(&crate::tokens::create(&node, &format!("--right read {scope}")));
+        let client = node.client().with_token(&crate::access::tokens::create(&node, &format!("--right read {scope}")));
         let status = eventually(LONG_TIMEOUT, "the record has a warning", || {
             let status = client.json("/logmesh/v1/status");
             status["collect"].to_string().contains(r#""setting":"timestamp""#).then_some(status)

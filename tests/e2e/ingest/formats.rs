@@ -13,7 +13,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::harness::{Weight, is_root, skip};
-use crate::references::assert_current;
+use crate::interface::references::assert_current;
 use sample::{Sample, Times};
 
 #[test]
@@ -65,6 +65,6 @@ fn read(name: &str) -> String {
     fs::read_to_string(format!("{DIRECTORY}/{name}")).expect("the file is in the repository")
 }
 
-const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/formats");
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/ingest/formats");
 /// The time on the clock of the node. Samples therefore do not age, and those without a year get the right one.
 const DAY_AFTER_SAMPLES: &str = "2026-12-27T00:00:00Z";

@@ -2,7 +2,6 @@
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
-#[path = "from_loki/mock.rs"]
 mod mock;
 
 use std::process::{Command, Stdio};

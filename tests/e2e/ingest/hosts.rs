@@ -2,13 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "this module contains only tests")]
 
-#[path = "hosts/answers.rs"]
 mod answers;
-#[path = "hosts/attacks.rs"]
 mod attacks;
-#[path = "hosts/bench.rs"]
 mod bench;
-#[path = "hosts/costs.rs"]
 mod costs;
 
 use bytes::Bytes;

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::harness::{Client, Mesh, Node, SHORT_TIMEOUT, Weight, binary, eventually, now_nanos, run_logmesh};
-use crate::upgrade::release_binary;
+use crate::versions::upgrade::release_binary;
 
 #[test]
 fn a_dry_run_shows_the_effect_of_each_harmful_change_and_changes_nothing() {

@@ -2,7 +2,6 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[path = "dashboards/grafana.rs"]
 mod grafana;
 
 use std::fs;
@@ -10,8 +9,8 @@ use std::fs;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
+use crate::access::tokens::create;
 use crate::harness::{Client, Mesh, Reply, SHORT_TIMEOUT, Weight, eventually, run_logmesh};
-use crate::tokens::create;
 
 #[test]
 fn a_file_reaches_all_nodes_and_its_export_changes_nothing() {

@@ -46,7 +46,7 @@ fn answers_have_exactly_the_described_fields() {
     let _turn = Weight::Heavy.turn();
     let mesh = with_logs();
     let mut script = Command::new(installed::mcp_python());
-    script.arg("-B").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/openapi/answers.py"));
+    script.arg("-B").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/e2e/interface/openapi/answers.py"));
     assert!(script.arg(mesh.client(0).url("")).arg(mesh.token("admin")).status().unwrap().success());
 }
 

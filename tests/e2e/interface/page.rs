@@ -233,7 +233,7 @@ fn run_script(name: &str, mesh: &mut Mesh) {
 /// Copies all scripts to the directory of their packages, because Node.js looks for packages next to a script.
 fn copy_scripts() -> PathBuf {
     let directory = installed::browser();
-    let scripts = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/page"));
+    let scripts = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/e2e/interface/page"));
     for script in scripts.expect("the scripts are there") {
         let script = script.expect("a directory can be listed");
         fs::copy(script.path(), directory.join(script.file_name())).expect("the target directory can be written");

@@ -4,8 +4,8 @@
 
 use serde_json::Value;
 
+use crate::access::tokens::create;
 use crate::harness::{Client, Mesh, Reply, SHORT_TIMEOUT, Weight, eventually};
-use crate::tokens::create;
 
 #[test]
 fn a_view_reaches_a_node_that_was_away_and_survives_restarts() {

@@ -3,9 +3,7 @@
 //!
 //! `LOGMESH_FLEET_NODES` and `LOGMESH_FLEET_MINUTES` set the size. Needs root, `ip` and `nft`.
 
-#[path = "churn/clients.rs"]
 mod clients;
-#[path = "churn/fleet.rs"]
 mod fleet;
 
 use std::time::{Duration, Instant};

@@ -111,7 +111,11 @@ impl Host {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &namespaces.name(at)]);
         command.args(["unshare", "--mount", "--uts", "--pid", "--mount-proc", "--kill-child", "bash"]);
-        command.arg(repository().join("tests/setup/host.sh")).arg(directory.path()).arg(NAMES[at]).arg(binary());
+        command
+            .arg(repository().join("tests/e2e/mesh/setup/host.sh"))
+            .arg(directory.path())
+            .arg(NAMES[at])
+            .arg(binary());
         command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").stdin(Stdio::piped());
         Self { name: NAMES[at], address: namespaces.address(at), shell: command.spawn().unwrap(), directory }
     }

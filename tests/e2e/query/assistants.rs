@@ -11,13 +11,15 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
+use crate::access::tokens::create;
 use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, binary, eventually, installed, now_nanos};
-use crate::tokens::create;
 
 #[test]
 fn the_python_client_finds_the_cause_of_the_outage_over_both_transports() {
     let _turn = Weight::Heavy.turn();
-    run_with_the_demo(Command::new(installed::mcp_python()).arg("-B").arg(repository("tests/assistants/incident.py")));
+    run_with_the_demo(
+        Command::new(installed::mcp_python()).arg("-B").arg(repository("tests/e2e/query/assistants/incident.py")),
+    );
 }
 
 #[test]
@@ -25,7 +27,7 @@ fn the_typescript_client_calls_all_tools_over_both_transports() {
     let _turn = Weight::Heavy.turn();
     // Node.js looks for packages next to a script.
     let script = installed::mcp_node().join("client.mjs");
-    fs::copy(repository("tests/assistants/client.mjs"), &script).unwrap();
+    fs::copy(repository("tests/e2e/query/assistants/client.mjs"), &script).unwrap();
     run_with_the_demo(Command::new("node").arg(script));
 }
 

@@ -248,7 +248,7 @@ fn one_query_can_read_several_tenants() {
     let b = (mine, "from b".to_owned());
     assert_eq!(lines("a|b", r#"{app="x"}"#), [a.clone(), b.clone()]);
     assert_eq!(lines("b|a|a", r#"{app="x", __tenant_id__=~"a.*"}"#), std::slice::from_ref(&a));
-    (0..2).for_each(|node| crate::damage::wait_sealed(&mesh.client(node)));
+    (0..2).for_each(|node| crate::storage::damage::wait_sealed(&mesh.client(node)));
     for filter in ["__tenant_id__=`b`", "original___tenant_id__=`mine`", "logfmt | __tenant_id__=~`b|c`"] {
         assert_eq!(lines("a|b", &format!("{{app=`x`}} | {filter}")), std::slice::from_ref(&b), "{filter}");
     }

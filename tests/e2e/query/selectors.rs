@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::damage::wait_sealed;
-use crate::erasure::{delete, is_erased, wait_status};
 use crate::harness::{LONG_TIMEOUT, Mesh, Node, Weight, eventually, now_nanos};
+use crate::storage::damage::wait_sealed;
+use crate::storage::erasure::{delete, is_erased, wait_status};
 
 type Stream = BTreeMap<&'static str, String>;
 /// A selector, and the numbers of its pods.

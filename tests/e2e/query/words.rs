@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use crate::access::tokens::create;
 use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, count, eventually, now_nanos, run_logmesh};
-use crate::tokens::create;
 use cases::{LINES, SEARCHES};
 
 #[test]

@@ -1,6 +1,4 @@
 //! The archive.
 
-#[path = "archive/reading.rs"]
 mod reading;
-#[path = "archive/writing.rs"]
 mod writing;

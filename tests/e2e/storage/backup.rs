@@ -2,17 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[path = "backup/archive.rs"]
 mod archive;
-#[path = "backup/faults.rs"]
 mod faults;
-#[path = "backup/mistakes.rs"]
 mod mistakes;
-#[path = "backup/pruning.rs"]
 mod pruning;
-#[path = "backup/rules.rs"]
 mod rules;
-#[path = "backup/speed.rs"]
 mod speed;
 
 use std::collections::BTreeSet;

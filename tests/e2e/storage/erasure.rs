@@ -17,10 +17,10 @@ use logmesh_store::damage::{Form, Target, flip, search};
 use logmesh_store::{Settings, Store};
 use serde_json::json;
 
-use crate::damage::wait_sealed;
 use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Node, SHORT_TIMEOUT, Weight, binary, count, eventually, find_all, now_nanos,
 };
+use crate::storage::damage::wait_sealed;
 
 #[test]
 fn a_secret_leaves_every_file_although_a_node_is_away_and_is_killed_while_it_erases() {

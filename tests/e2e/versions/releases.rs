@@ -24,7 +24,7 @@ use std::time::Instant;
 
 use self::session::Session;
 use crate::harness::{LONG_TIMEOUT, SHORT_TIMEOUT, Weight, binary, eventually};
-use crate::upgrade::release_binary;
+use crate::versions::upgrade::release_binary;
 
 #[test]
 fn the_data_of_every_release_gives_the_same_answers() {

@@ -13,11 +13,11 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_store::{DiskFormat, ScanRequest, Settings, Store};
 use serde_json::json;
 
-use crate::damage::wait_sealed;
 use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, Record, Weight, count, eventually, find_all, free_address,
     now_nanos, records, wait_event,
 };
+use crate::storage::damage::wait_sealed;
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
@@ -413,12 +413,12 @@ impl Drop for SetOnDrop<'_> {
 
 /// Returns the binary of a release. The first call builds it, which takes minutes.
 pub(crate) fn release_binary(commit: &str) -> PathBuf {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/previous.sh");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/make/previous.sh");
     // The target directory in which these tests were built. `CARGO_TARGET_DIR` may not be set when they run.
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("it lies in the target directory");
     let output =
         Command::new("bash").arg(script).arg(commit).env("CARGO_TARGET_DIR", target).output().expect("bash is there");
-    assert!(output.status.success(), "tests/previous.sh: {}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "tests/make/previous.sh: {}", String::from_utf8_lossy(&output.stderr));
     PathBuf::from(String::from_utf8_lossy(&output.stdout).trim())
 }
 

@@ -13,7 +13,7 @@ use super::rules::Rules;
 
 /// How the bucket misbehaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub enum Fault {
     /// It works.
     #[default]
     None,
@@ -37,20 +37,20 @@ pub(crate) enum Fault {
 
 /// A request that has reached the proxy.
 #[derive(Clone, Debug)]
-pub(crate) struct Request {
-    pub(crate) method: String,
+pub struct Request {
+    pub method: String,
     /// The path with the bucket, and the query.
-    pub(crate) target: String,
+    pub target: String,
     /// The size of its body.
-    pub(crate) bytes_sent: u64,
+    pub bytes_sent: u64,
     /// The size of the answer's body.
-    pub(crate) bytes_received: u64,
+    pub bytes_received: u64,
 }
 
 /// Requests in the order of their arrival.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Traffic {
-    pub(crate) requests: Vec<Request>,
+pub struct Traffic {
+    pub requests: Vec<Request>,
 }
 
 /// Stops when it is dropped.
@@ -72,27 +72,27 @@ struct Shared {
 
 impl Traffic {
     /// Returns the number of uploads.
-    pub(crate) fn puts(&self) -> usize {
+    pub fn puts(&self) -> usize {
         self.requests.iter().filter(|request| request.method == "PUT").count()
     }
 
     /// Returns the number of reads of objects or ranges.
-    pub(crate) fn gets(&self) -> usize {
+    pub fn gets(&self) -> usize {
         self.requests.iter().filter(|request| request.method == "GET").count() - self.lists()
     }
 
     /// Returns the number of pages of listings.
-    pub(crate) fn lists(&self) -> usize {
+    pub fn lists(&self) -> usize {
         self.requests.iter().filter(|request| request.target.contains("list-type=2")).count()
     }
 
     /// Returns the bytes of all uploads.
-    pub(crate) fn bytes_written(&self) -> u64 {
+    pub fn bytes_written(&self) -> u64 {
         self.requests.iter().map(|request| request.bytes_sent).sum()
     }
 
     /// Returns the bytes of all answers, including listings.
-    pub(crate) fn bytes_read(&self) -> u64 {
+    pub fn bytes_read(&self) -> u64 {
         self.requests.iter().map(|request| request.bytes_received).sum()
     }
 }

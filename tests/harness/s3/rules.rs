@@ -12,7 +12,7 @@ pub(super) struct Rules {
 
 /// A storage class with its name.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Class {
+pub enum Class {
     /// Reads are refused.
     Cold(&'static str),
     /// Reads succeed, because the class allows that or the objects are restored.
@@ -21,7 +21,7 @@ pub(crate) enum Class {
 
 /// The response of a bucket with Object Lock to a deletion. With either, uploads need a checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lock {
+pub enum Lock {
     /// The bucket reports that it has only added a delete marker, as AWS does.
     Marks,
     /// The bucket refuses the deletion.

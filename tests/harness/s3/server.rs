@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use serde_json::json;
 
-use crate::harness::{LONG_TIMEOUT, eventually, free_address, installed};
+use crate::{LONG_TIMEOUT, eventually, free_address, installed};
 
 /// Returns whether the server is SeaweedFS.
-pub(crate) fn is_seaweedfs() -> bool {
+pub fn is_seaweedfs() -> bool {
     match std::env::var("LOGMESH_TEST_S3").as_deref() {
         Ok("seaweedfs") => true,
         Ok("moto") | Err(_) => false,
@@ -58,7 +58,7 @@ fn moto(address: SocketAddr) -> Vec<String> {
 }
 
 fn seaweedfs(address: SocketAddr, directory: &Path) -> Vec<String> {
-    let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("seaweedfs/bin/weed");
+    let program = crate::binary::cache_directory().join("seaweedfs/bin/weed");
     assert!(program.exists(), "{} is missing; `make soak-s3` installs it", program.display());
     let keys = json!([{"accessKey": KEY_ID, "secretKey": SECRET}]);
     let identities = json!({"identities": [{"name": "tests", "credentials": keys, "actions": ["Admin"]}]});

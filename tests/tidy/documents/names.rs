@@ -37,7 +37,7 @@ impl Names {
         }
         let mut settings = toml_keys(&read("deploy/logmesh.toml").replace("\n#", "\n"));
         settings.extend(captures(r#": "(\w+\.\w+)", "#, &read("node/runtime/src/limits/limit.rs")));
-        let mut test_binaries = captures(r#"\[\[test\]\]\nname = "(\w+)""#, &read("node/Cargo.toml"));
+        let mut test_binaries = captures(r#"\[\[test\]\]\nname = "(\w+)""#, &read("tests/Cargo.toml"));
         test_binaries.extend(captures(r"(?m)/tests/(\w+)\.rs$", &files.join("\n")));
         let simulator = files.iter().filter(|path| *path == "sim/src/main.rs" || path.starts_with("sim/src/cli"));
         let simulator: String = simulator.map(|path| read(path)).collect();

@@ -1,13 +1,9 @@
 //! Measures the CPU time of a node with TLS, tokens and the audit trail against one without.
 
-#[allow(dead_code, reason = "the benchmark of the node uses the rest")]
-#[path = "../../node/benches/node/process.rs"]
-mod process;
-
 use std::process::Command;
 use std::time::Duration;
 
-use self::process::Process;
+use crate::harness::process::Process;
 use crate::harness::{Mesh, Weight, run_logmesh, size_from_env};
 
 #[test]

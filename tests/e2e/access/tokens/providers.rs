@@ -1,4 +1,4 @@
-//! OpenID Connect with an imitated provider, for behaviour that the real one in `tests/page/` does not have.
+//! OpenID Connect with an imitated provider, for behaviour that the real one in `tests/e2e/interface/page/` does not have.
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 

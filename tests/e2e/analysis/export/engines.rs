@@ -30,7 +30,7 @@ impl Engine {
     /// Returns the rows of each query. The export must have the name that the manual uses.
     pub(super) fn ask(&self, export: &Export, queries: &[String]) -> Vec<Vec<Vec<String>>> {
         let mut command = Command::new(installed::pip(&format!("export-{}", self.0.to_lowercase()), &[self.1]));
-        command.arg("-B").arg(repository().join("tests/export/engine.py")).args([self.0, &recipe(self.0)]);
+        command.arg("-B").arg(repository().join("tests/e2e/analysis/export/engine.py")).args([self.0, &recipe(self.0)]);
         command
             .current_dir(export.out.parent().unwrap())
             .stdin(Stdio::piped())
@@ -174,7 +174,8 @@ fn request(number: u64) -> String {
 /// Pushes the logs of real programs and devices.
 fn push_samples(client: &Client) {
     for file in ["captured", "files", "devices"] {
-        let text = fs::read_to_string(repository().join(format!("tests/formats/samples/{file}.toml"))).unwrap();
+        let text =
+            fs::read_to_string(repository().join(format!("tests/e2e/ingest/formats/samples/{file}.toml"))).unwrap();
         for sample in toml::from_str::<Value>(&text).unwrap()["format"].as_array().unwrap() {
             let text = sample["text"].as_str().unwrap().replace('␛', "\x1b");
             let lines = (0..10).flat_map(|_| text.lines());

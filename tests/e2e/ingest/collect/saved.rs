@@ -32,7 +32,7 @@ fn commands_read_their_files_in_each_encoding() {
     let (_turn, host) = (Weight::Light.turn(), Host::new());
     let mut node = host.plan().set("LOGMESH_HTTP_AUTH", "tokens").start();
     node.wait_ready();
-    let token = crate::tokens::create(&node, "--right admin");
+    let token = crate::access::tokens::create(&node, "--right admin");
     let encodings: [fn(&str) -> Vec<u8>; 4] = [
         |text| format!("\u{feff}{text}\r\n").into_bytes(),
         |text| format!("\u{feff}{text}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect(),

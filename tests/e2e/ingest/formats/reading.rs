@@ -11,8 +11,8 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::sample::{COPIES, NODE, PUSH_JOB, Sample, Stored, ZONE};
-use crate::clocks::faketime;
 use crate::harness::{Node, NodePlan, SHORT_TIMEOUT, binary, eventually, free_address};
+use crate::mesh::clocks::faketime;
 
 /// Returns the records of each sample, as a node stores them whose clock shows `now`.
 pub(super) fn read(samples: &[Sample], now: Timestamp) -> Vec<Vec<Stored>> {

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use serde_json::{Value, json};
 
 use crate::harness::{LONG_TIMEOUT, Mesh, Protocol, Weight, eventually, free_address, is_root, records, run_logmesh};
-use crate::joining::{CONFIG, Host, SELECTOR};
+use crate::mesh::joining::{CONFIG, Host, SELECTOR};
 
 #[test]
 fn an_invited_host_sends_its_earlier_logs_until_it_is_revoked() {

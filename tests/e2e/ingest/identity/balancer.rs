@@ -8,8 +8,8 @@ use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
 use super::{SECOND, SHOP_IN_URL, get, list};
-use crate::erasure::{delete, is_erased, wait_status};
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, Node, Weight, eventually, now_nanos, size_from_env};
+use crate::storage::erasure::{delete, is_erased, wait_status};
 
 /// A stream, a time and a line.
 type Entry = (u64, u64, String);

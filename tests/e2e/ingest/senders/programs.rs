@@ -158,14 +158,14 @@ impl Drop for Sender {
 /// Returns the command for a Python script next to this file.
 pub(crate) fn python(script: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(installed::python());
-    command.arg(repository("tests/senders").join(script)).args(arguments).env("PYTHONUTF8", "1");
+    command.arg(repository("tests/e2e/ingest/senders").join(script)).args(arguments).env("PYTHONUTF8", "1");
     command
 }
 
 fn forward(arguments: &[&str]) -> Command {
     // Each sender gets its own copy, because another one may be reading the script.
     let script = installed::node().join(format!("forward-{}.mjs", arguments[1]));
-    fs::copy(repository("tests/senders/forward.mjs"), &script).expect("the script can be copied");
+    fs::copy(repository("tests/e2e/ingest/senders/forward.mjs"), &script).expect("the script can be copied");
     let mut command = Command::new("node");
     command.arg(script).args(arguments);
     command

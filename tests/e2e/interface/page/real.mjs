@@ -32,7 +32,7 @@ function generated(kind, service_name, hosts, now) {
 
 /** The label `format` has the name of each sample. */
 function samples(start) {
-  const read = name => readFileSync(`${process.env.REPOSITORY}/tests/formats/samples/${name}.toml`, "utf8");
+  const read = name => readFileSync(`${process.env.REPOSITORY}/tests/e2e/ingest/formats/samples/${name}.toml`, "utf8");
   const tables = ["captured", "files"].flatMap(name => read(name).split("[[format]]").slice(1));
   return tables.flatMap((table, at) => {
     const [, lines, literal, basic] = /^text = (?:'''\n?([^]*?)'''|'(.*)'$|("(?!"").*")$)/m.exec(table) ?? [];

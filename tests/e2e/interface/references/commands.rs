@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use super::assert_current;
-use crate::harness::Weight;
+use crate::harness::{Weight, binary};
 
 #[test]
 fn the_reference_of_commands_is_current() {
@@ -40,7 +40,7 @@ struct Entry {
 /// Appends the help of the command with these `words`, and that of its subcommands.
 fn read_commands(words: &[&str], commands: &mut Vec<Help>) {
     // The help shows the values of variables, and adapts to the width of the terminal.
-    let mut command = Command::new(env!("CARGO_BIN_EXE_logmesh"));
+    let mut command = Command::new(binary());
     let output = command.env_clear().env("COLUMNS", "120").args(words).arg("--help").output();
     let text = String::from_utf8(output.expect("the binary starts").stdout).expect("the help is text");
     let help = Help::parse([&["logmesh"], words].concat().join(" "), &text);
@@ -154,7 +154,7 @@ const DESCRIPTION_INDENT: &str = "       ";
 const HEAD: &str = "# Commands
 
 Every command prints its part of this page with `--help`. [`logmesh.toml`](../logmesh.toml) has the settings that are not flags.
-`tests/references/commands.rs` generates this page from the binary.
+`tests/e2e/interface/references/commands.rs` generates this page from the binary.
 ";
 const CONNECTION: &str = "
 ## Connection flags

@@ -97,7 +97,7 @@ fn scrape(client: &Client) -> BTreeMap<String, Metric> {
 /// Returns the names of metrics and labels in the source: the texts that begin a call or a tuple. A node omits a metric
 /// that has no value, so only the source shows that one is missing.
 fn names_in_source() -> BTreeSet<String> {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("runtime/src");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/runtime/src");
     let modules = fs::read_dir(source.join("metrics")).expect("the directory exists");
     let files =
         modules.map(|entry| entry.expect("a directory can be listed").path()).chain([source.join("metrics.rs")]);
@@ -126,7 +126,7 @@ const HEAD: &str = "# Metrics
 
 `GET /metrics` returns these metrics in the OpenMetrics format. Each node reports its own, so scrape all nodes.
 [Prometheus and Grafana](watching.md#prometheus-and-grafana) has alerts and a dashboard. A histogram has the series `_bucket`, `_sum` and
-`_count`. `tests/references/metrics.rs` generates this page from running nodes.
+`_count`. `tests/e2e/interface/references/metrics.rs` generates this page from running nodes.
 
 ## Always present
 

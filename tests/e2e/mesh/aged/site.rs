@@ -16,7 +16,7 @@ use super::costs::{Costs, Meter};
 use super::month::{HOURS, Month};
 use super::waiting::{Outcome, require, wait, wait_within};
 use crate::harness::{Client, LONG_TIMEOUT, Node, NodePlan, SHORT_TIMEOUT, binary, size_from_env, write_secret};
-use crate::upgrade::release_binary;
+use crate::versions::upgrade::release_binary;
 
 /// A mesh with default settings, apart from its retention and its budget of memory.
 pub(super) struct Site {

@@ -9,7 +9,7 @@ use super::month::{HOURS, LEAVER, SELECTOR};
 use super::site::{Site, is_baseline};
 use super::waiting::{Outcome, require, wait};
 use crate::harness::{Node, NodePlan, now_nanos};
-use crate::upgrade::disk_format;
+use crate::versions::upgrade::disk_format;
 
 /// An operation.
 pub(super) type Step = fn(&mut Site) -> Outcome;

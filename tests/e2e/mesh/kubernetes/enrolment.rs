@@ -4,10 +4,10 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::forwarders::harness::{accepting, assert_arrive_once, start_forwarder, url_of, wait_problem};
 use crate::harness::{
     ApiServer, Condition, LONG_TIMEOUT, Mesh, NodePlan, Protocol, Weight, eventually, records, run_logmesh,
 };
+use crate::ingest::forwarders::harness::{accepting, assert_arrive_once, start_forwarder, url_of, wait_problem};
 
 #[test]
 fn only_the_pods_of_one_account_enrol_and_only_under_the_names_of_their_hosts() {

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::collect::host::{Host, wait_count};
-use crate::forwarders::harness::{create_key, forwarder_plan, members, start_forwarder};
 use crate::harness::{ApiServer, Node, NodePlan, SHORT_TIMEOUT, Weight, count, eventually, free_address, run_logmesh};
+use crate::ingest::collect::host::{Host, wait_count};
+use crate::ingest::forwarders::harness::{create_key, forwarder_plan, members, start_forwarder};
 
 #[test]
 fn pods_that_are_deleted_during_a_restart_are_reported_unless_they_had_ended() {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# One host of tests/setup.rs: a root shell with its own name and its own system directories. Run it only in new mount,
+# One host of tests/e2e/mesh/setup.rs: a root shell with its own name and its own system directories. Run it only in new mount,
 # UTS and PID namespaces. Copies of this file stand in for the programs that need a real host.
 set -euo pipefail
 
@@ -9,7 +9,7 @@ boot() {
     # Outside a new namespace, the mounts below would hide the directories of the machine.
     (($$ == 1))
     mkdir -p "$host"/{bin,root,etc/cron.d,run/systemd/system,var/lib,var/log,mnt/backup}
-    cp "$(dirname "$0")"/../../deploy/package/logmesh.{toml,service} "$host/root"
+    cp "$(dirname "$0")"/../../../../deploy/package/logmesh.{toml,service} "$host/root"
     touch "$host/root/logmesh_1.deb" "$host/bin/logmesh"
     mount --bind "$3" "$host/bin/logmesh"
     for program in apt sudo systemctl cron; do install "$0" "$host/bin/$program"; done

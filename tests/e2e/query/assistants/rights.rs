@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{ACCEPT, JSON, PATH, SECOND, SELECTING, SHOP, TOKENS, call, fire, push, recently, try_call};
+use crate::access::tokens::create;
 use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually, run_logmesh};
-use crate::tokens::create;
 
 /// Compares the answers before and after hidden streams arrive, and an alert about them fires.
 #[test]

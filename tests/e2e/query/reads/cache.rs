@@ -3,10 +3,10 @@
 use serde_json::Value;
 
 use super::{SECOND, push};
-use crate::damage::wait_sealed;
-use crate::erasure::delete;
+use crate::access::tokens::create;
 use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
-use crate::tokens::create;
+use crate::storage::damage::wait_sealed;
+use crate::storage::erasure::delete;
 
 #[test]
 fn a_refresh_reads_only_what_is_new_and_counts_each_entry_once() {

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::push;
+use crate::access::tokens::create;
 use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
-use crate::tokens::create;
 
 #[test]
 fn a_query_says_what_each_node_has_skipped_and_read() {

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::{ask, run};
+use crate::access::tokens::create;
 use crate::harness::webhook::Webhook;
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, Weight, count, eventually, now_nanos};
-use crate::tokens::create;
 
 /// Each search is translated on an empty mesh, and again while its names are labels of all streams.
 #[test]

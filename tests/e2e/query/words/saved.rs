@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{SEAL_SOON, ask, push, run, sealed, translate};
+use crate::access::tokens::create;
 use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, count, eventually};
-use crate::tokens::create;
 
 #[test]
 fn a_saved_field_works_on_old_lines_of_its_streams_on_every_node() {

@@ -2,19 +2,16 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[path = "reading/bench.rs"]
 mod bench;
-#[path = "reading/faults.rs"]
 mod faults;
-#[path = "reading/sample.rs"]
 mod sample;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use self::sample::{ALL, COLD, HOT, HOURS, Sample, again, archive_traffic, command};
+use crate::access::tokens::create;
 use crate::harness::{SHORT_TIMEOUT, Weight, eventually};
-use crate::tokens::create;
 
 /// Two tenants get the same records. The nodes keep those of one, and drop those of the other.
 #[test]

@@ -2,11 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[path = "writing/bench.rs"]
 mod bench;
-#[path = "writing/faults.rs"]
 mod faults;
-#[path = "writing/recovery.rs"]
 mod recovery;
 
 use std::fs;

@@ -5,8 +5,8 @@ use std::fs;
 use serde_json::json;
 
 use super::{HOUR_NANOS, delete, is_erased, wait_status};
-use crate::damage::wait_sealed;
 use crate::harness::{Mesh, Node, Weight, now_nanos};
+use crate::storage::damage::wait_sealed;
 
 #[test]
 fn erased_segments_cost_no_read_and_a_pending_deletion_reads_what_its_index_allows() {

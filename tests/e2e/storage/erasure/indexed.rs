@@ -7,8 +7,8 @@ use logmesh_store::damage::{Form, search};
 use serde_json::{Value, json};
 
 use super::{HOUR_NANOS, MARKER, delete, is_erased, wait_status};
-use crate::damage::wait_sealed;
 use crate::harness::{LONG_TIMEOUT, Mesh, Node, Weight, eventually, now_nanos};
+use crate::storage::damage::wait_sealed;
 
 #[test]
 fn an_index_changes_no_answer_and_loses_an_erased_label() {

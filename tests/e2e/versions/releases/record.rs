@@ -184,7 +184,7 @@ fn script(name: &str) -> Vec<String> {
     read_calls(&directory().join(name)).into_iter().map(|(call, _)| call).collect()
 }
 
-const HEADING: &str = "# Recorded by `make record-release`. tests/releases.rs explains this file.\n";
+const HEADING: &str = "# Recorded by `make record-release`. tests/e2e/versions/releases.rs explains this file.\n";
 /// Records of one stream in one run. Enough for shapes and tallies in both windows.
 const RECORDS: u64 = 40;
 /// 10:59:40 on the day of the samples, so that the records lie in two windows.

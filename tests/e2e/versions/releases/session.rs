@@ -27,9 +27,9 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::call::{self, Outcome};
-use crate::clocks::faketime;
-use crate::forwarders::harness::{start_forwarder, url_of};
 use crate::harness::{LONG_TIMEOUT, Node, NodePlan, eventually, free_address};
+use crate::ingest::forwarders::harness::{start_forwarder, url_of};
+use crate::mesh::clocks::faketime;
 
 /// The node `a` and its peers.
 pub(super) struct Session {

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 
 use super::{PUSH_RECORDS, release_binary, restart_as};
-use crate::forwarders::harness::{accepting, assert_arrive_once, create_key, forwarder_plan, start_forwarder};
 use crate::harness::{LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, Weight, count, eventually, records};
+use crate::ingest::forwarders::harness::{accepting, assert_arrive_once, create_key, forwarder_plan, start_forwarder};
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
