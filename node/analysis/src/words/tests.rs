@@ -1,4 +1,4 @@
-//! Tests of the translation. `tests/words.rs` tests which lines real nodes find.
+//! Tests of the translation. `tests/e2e/query/words.rs` tests which lines real nodes find.
 
 use logmesh_logql::{Expr, LabelFilter, LineTest, Selector, Stage, StreamMatcher, parse};
 use proptest::collection::vec;

@@ -1,4 +1,4 @@
-//! Tests the S3 client against scripted servers on loopback. `tests/buckets.rs` uses real servers.
+//! Tests the S3 client against scripted servers on loopback. `tests/e2e/storage/buckets.rs` uses real servers.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;

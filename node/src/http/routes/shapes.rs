@@ -1,4 +1,4 @@
-//! The shapes of the answers that handlers write without a type. `tests/openapi.rs` compares them with real answers.
+//! The shapes of the answers that handlers write without a type. `tests/e2e/interface/openapi.rs` compares them with real answers.
 
 #![expect(dead_code, reason = "only the schemas of these types are used")]
 

@@ -149,7 +149,7 @@ mod tests {
         }
     }
 
-    /// `tests/alerts/promtool.rs` compares the other functions with Prometheus.
+    /// `tests/e2e/alerts/promtool.rs` compares the other functions with Prometheus.
     #[test]
     fn queries_addresses_and_newer_functions_work() {
         let sample =
