@@ -5,6 +5,7 @@
 
 mod api_server;
 mod binary;
+mod commands;
 mod faulty_disk;
 mod http;
 pub mod installed;
@@ -23,6 +24,7 @@ pub mod webhook;
 
 pub use api_server::{ApiServer, Condition};
 pub use binary::binary;
+pub use commands::Arguments;
 pub use faulty_disk::FaultyDisk;
 pub use http::{Client, Reply};
 pub use mesh::Mesh;

@@ -7,7 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use prost::Message;
-use serde_json::json;
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::{Client, Reply};
 
@@ -97,6 +98,35 @@ impl Protocol {
         let reply = self.push(client, app, records, "").unwrap_or_else(|error| panic!("{self:?}: {error}"));
         assert_eq!(reply.status, self.good_status(), "{self:?}: {}", reply.text());
         reply.copies()
+    }
+}
+
+impl Client {
+    /// Pushes the entries of one stream as Loki's JSON, and panics unless the node accepts them.
+    #[track_caller]
+    pub fn push(&self, labels: &Value, values: impl Serialize) {
+        self.push_streams(None, [json!({ "stream": labels, "values": values })]);
+    }
+
+    /// Like [`Self::push`], for this tenant.
+    #[track_caller]
+    pub fn push_as(&self, tenant: &str, labels: &Value, values: impl Serialize) {
+        self.push_streams(Some(tenant), [json!({ "stream": labels, "values": values })]);
+    }
+
+    /// Pushes a list of streams as Loki's JSON, and panics unless the node accepts them.
+    #[track_caller]
+    pub fn push_streams(&self, tenant: Option<&str>, streams: impl Serialize) {
+        let reply = self.try_push(tenant, &json!(streams));
+        assert_eq!(reply.status, 204, "{}", reply.text());
+    }
+
+    /// Pushes a list of streams as Loki's JSON, and returns the answer.
+    pub fn try_push(&self, tenant: Option<&str>, streams: &Value) -> Reply {
+        let mut headers = vec![("content-type", "application/json")];
+        headers.extend(tenant.map(|tenant| ("x-scope-orgid", tenant)));
+        let body = json!({ "streams": streams }).to_string();
+        self.post("/loki/api/v1/push", &headers, body.as_bytes()).expect("the node answers")
     }
 }
 

@@ -38,11 +38,11 @@ fn each_limit_of_pushes_is_named_and_counted() {
     ] {
         // Each limit has a tenant of the same name.
         command(node, &["limits", "set", name, value, "--tenant", name]);
-        assert_eq!(push(client, name, &streams).status, statuses[0], "{name}");
-        assert_refused(client, &push(client, name, &streams), statuses[1], (name, cited));
-        assert_eq!(push(client, "other", &streams).status, 204, "{name}");
+        assert_eq!(client.try_push(Some(name), &streams).status, statuses[0], "{name}");
+        assert_refused(client, &client.try_push(Some(name), &streams), statuses[1], (name, cited));
+        assert_eq!(client.try_push(Some("other"), &streams).status, 204, "{name}");
         command(node, &["limits", "unset", name, "--tenant", name]);
-        assert_eq!(push(client, name, &streams).status, 204, "{name}");
+        assert_eq!(client.try_push(Some(name), &streams).status, 204, "{name}");
     }
 }
 
@@ -52,7 +52,7 @@ fn a_tenant_beyond_its_rate_gets_a_429_for_a_large_body_that_is_not_decoded() {
     let mesh = Mesh::start(1, &[]);
     command(&mesh.nodes[0], &["limits", "set", "bytes_per_second", "1"]);
     let client = &mesh.client(0);
-    assert_eq!(push(client, "default", &json!([stream(json!({"app": "a"}), &"x".repeat(9000))])).status, 204);
+    assert_eq!(client.try_push(Some("default"), &json!([stream(json!({"app": "a"}), &"x".repeat(9000))])).status, 204);
     let reply = client.post("/loki/api/v1/push", &[("Content-Encoding", "gzip")], &vec![0; 20 << 20]).unwrap();
     assert_eq!(reply.status, 429, "{}", reply.text());
 }
@@ -93,7 +93,7 @@ fn each_limit_of_queries_is_named_and_counted() {
     let mesh = Mesh::start(1, &[]);
     let (node, client) = (&mesh.nodes[0], &mesh.client(0));
     let streams = json!([stream(json!({"app": "a"}), "one line"), stream(json!({"app": "b"}), "another line")]);
-    push(client, "other", &streams);
+    client.try_push(Some("other"), &streams);
     for (name, value, route, form) in [
         ("query.range_max", "1h", "query_range", r#"query={app="a"}&since=2h"#),
         ("query.range_max", "1h", "query", r#"query=rate({app="a"}[2h])"#),
@@ -103,7 +103,7 @@ fn each_limit_of_queries_is_named_and_counted() {
         ("query.series_max", "1", "index/volume", r#"query={app=~"a|b"}&limit=9"#),
         ("query.scanned_bytes_max", "5B", "query_range", r#"query={app="a"} |= "absent""#),
     ] {
-        push(client, name, &streams);
+        client.try_push(Some(name), &streams);
         command(node, &["limits", "set", name, value, "--tenant", name]);
         for tenants in [name, &format!("other|{name}")] {
             assert_refused(client, &read(client, tenants, route, form), 400, (name, &format!(" is {value}")));
@@ -138,7 +138,7 @@ fn a_label_with_too_many_values_becomes_metadata() {
     let client = &mesh.client(0);
     command(&mesh.nodes[0], &["limits", "set", "label_values_max", "10"]);
     let streams = (0..500).map(|id| stream(json!({"app": "a", "trace_id": format!("t{id}")}), &format!("line {id}")));
-    let reply = push(client, "default", &streams.collect());
+    let reply = client.try_push(Some("default"), &streams.collect());
     assert_eq!(reply.status, 204);
     assert!(reply.header("logmesh-warning").unwrap().starts_with("label trace_id has too many values"));
     assert_eq!(read(client, "default", "series", r#"match[]={app="a"}"#).json()["data"].as_array().unwrap().len(), 11);
@@ -161,7 +161,7 @@ fn limits_and_rules_reach_other_nodes_and_survive_a_restart() {
     mesh.nodes[0].restart();
     for client in [&mesh.client(0), &mesh.client(1)] {
         let streams = ["x".repeat(78), "to a@b.org".to_owned()].map(|line| stream(json!({"app": "a"}), &line));
-        assert_eq!(push(client, "shop", &json!(streams)).status, 400);
+        assert_eq!(client.try_push(Some("shop"), &json!(streams)).status, 400);
         let stored = read(client, "shop", "query_range", r#"query={app="a"}"#).text();
         assert!(stored.contains("to [redacted]") && !stored.contains('@'), "{stored}");
     }
@@ -205,13 +205,13 @@ fn rules_drop_and_redact_lines_metadata_and_labels() {
     let values = json!([[now_nanos().to_string(), "a line", {"card": CARD}]]);
     let streams = json!([{"stream": {"level": "debug", "app": CARD}, "values": values}]);
     let [dropped, redacted] = ["shop", "other"].map(|tenant| {
-        assert_eq!(push(client, tenant, &streams).status, 204);
+        assert_eq!(client.try_push(Some(tenant), &streams).status, 204);
         read(client, tenant, "query_range", r#"query={level="debug"}"#).json()["data"]["result"].to_string()
     });
     assert_eq!(dropped, "[]");
     assert!(redacted.contains(r#""card":"CARD""#) && !redacted.contains(CARD), "{redacted}");
     command(node, &["rules", "remove", "debug"]);
-    push(client, "shop", &streams);
+    client.try_push(Some("shop"), &streams);
     assert!(read(client, "shop", "query_range", r#"query={app="CARD"}"#).text().contains("a line"));
 }
 
@@ -244,7 +244,7 @@ fn rules_find_fields_by_name() {
     let mesh = Mesh::start(1, &[]);
     command(&mesh.nodes[0], &["rules", "add", "r", "--redact", "--regex", r"password=(?P<secret>\S+)"]);
     let values = json!([[now_nanos().to_string(), "a line", {"password": "hunter2"}]]);
-    push(&mesh.client(0), "t", &json!([{"stream": {"a": "b", "db_password": "hunter2"}, "values": values}]));
+    mesh.client(0).try_push(Some("t"), &json!([{"stream": {"a": "b", "db_password": "hunter2"}, "values": values}]));
     let stored = read(&mesh.client(0), "t", "query_range", "query={a=`b`}").text();
     assert!(stored.contains(r#""password":"[redacted]""#) && !stored.contains("hunter2"), "{stored}");
 }
@@ -303,11 +303,6 @@ fn command(node: &Node, arguments: &[&str]) -> String {
 
 fn stream(labels: Value, line: &str) -> Value {
     json!({"stream": labels, "values": [[now_nanos().to_string(), line]]})
-}
-
-fn push(client: &Client, tenant: &str, streams: &Value) -> Reply {
-    let headers = [("X-Scope-OrgID", tenant), ("Content-Type", "application/json")];
-    client.post("/loki/api/v1/push", &headers, json!({"streams": streams}).to_string().as_bytes()).expect("an answer")
 }
 
 fn read(client: &Client, tenant: &str, route: &str, form: &str) -> Reply {

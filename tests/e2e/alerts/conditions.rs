@@ -7,7 +7,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::receivers::{run, succeed};
+use super::receivers::succeed;
 use crate::harness::webhook::Webhook;
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, Weight, eventually, now_nanos};
 
@@ -42,7 +42,7 @@ fn a_test_shows_when_a_rule_would_have_fired() {
         let shown = succeed(&mesh.nodes[0], &format!("alerts add Other {{app=\"shop\"}} {flags}"));
         assert!(shown.contains(words), "{shown}");
     }
-    let (code, output) = run(&mesh.nodes[0], "alerts test Slow");
+    let (code, output) = mesh.nodes[0].client().run_with_code("alerts test Slow");
     assert!(code != 0 && output.contains("no file"), "{output}");
     mesh.nodes[1].kill9();
     let shown = succeed(&mesh.nodes[0], "alerts test Quick --since 20d");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::receivers::{run, succeed};
+use super::receivers::succeed;
 use crate::harness::webhook::{Answer, Webhook};
 use crate::harness::{Alertmanager, Client, Mesh, Node, Prometheus, SHORT_TIMEOUT, Weight, eventually};
 
@@ -17,7 +17,7 @@ fn receivers_that_hang_or_fail_delay_no_other_and_every_node_names_them() {
     let (node, client) = (&mesh.nodes[0], mesh.client(0));
     let expr = r#"sum by (app) (count_over_time({app="shop"}[5m]))"#;
     save(&client, "default", json!([{ "alert": "Errors", "expr": expr }, { "record": "errors", "expr": expr }]));
-    let status = run(node, "status").1;
+    let status = node.client().run_with_code("status").1;
     assert!(status.contains("rules but no receiver") && status.contains("rules but no remote write"), "{status}");
 
     let [hangs, busy, slack] = [(); 3].map(|()| Webhook::start());
@@ -29,7 +29,7 @@ fn receivers_that_hang_or_fail_delay_no_other_and_every_node_names_them() {
     client.post("/logmesh/v1/lines?app=shop", &[], b"error <!channel>").unwrap();
     let message = slack.wait_for(|_| true).text();
     assert!(message.contains("[FIRING:1] default / Errors") && message.contains("error &lt;!channel&gt;"), "{message}");
-    assert!(!run(node, "status").1.contains("a-hangs fails"), "the first request has not ended yet");
+    assert!(!node.client().run_with_code("status").1.contains("a-hangs fails"), "the first request has not ended yet");
     for node in &mesh.nodes {
         wait_status(node, |text| text.contains("busy fails") && text.contains("answered 429"));
         assert!(node.client().get("/metrics").unwrap().text().contains("logmesh_receiver_up{receiver=\"busy\"} 0"));
@@ -86,7 +86,7 @@ fn equal_rules_of_two_tenants_stay_apart_in_alertmanager_and_prometheus() {
     // Without a resolved alert and a stale marker, both would stay for minutes.
     save(&client, "shop", json!([{ "alert": "Never", "expr": "vector(1) > 2" }]));
     wait_tenants(&["", "bank"]);
-    assert!(!run(node, "status").1.contains("fails"));
+    assert!(!node.client().run_with_code("status").1.contains("fails"));
 }
 
 pub(super) fn save(client: &Client, tenant: &str, rules: Value) {
@@ -104,5 +104,7 @@ fn tenants(all: impl Iterator<Item = Value>) -> Vec<String> {
 }
 
 fn wait_status(node: &Node, is_expected: impl Fn(&str) -> bool) {
-    eventually(SHORT_TIMEOUT, "the receivers in the status", || is_expected(&run(node, "status").1).then_some(()));
+    eventually(SHORT_TIMEOUT, "the receivers in the status", || {
+        is_expected(&node.client().run_with_code("status").1).then_some(())
+    });
 }

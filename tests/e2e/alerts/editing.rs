@@ -4,7 +4,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use super::receivers::{run, succeed};
+use super::receivers::succeed;
 use crate::access::tokens::create;
 use crate::harness::webhook::Webhook;
 use crate::harness::{Client, Mesh, Weight};
@@ -30,7 +30,8 @@ fn a_new_rule_has_its_labels_and_names_its_receivers() {
         ("D --severity info --label severity=critical", 2, "already has the label severity"),
     ] {
         let (name, flags) = flags.split_once(' ').unwrap();
-        let (found, output) = run(node, &format!("alerts add {name} {{app=`shop`}} --above 0 {flags}"));
+        let (found, output) =
+            node.client().run_with_code(&format!("alerts add {name} {{app=`shop`}} --above 0 {flags}"));
         assert!(found == code && output.contains(expected), "{flags}: {found} {output}");
     }
     let labels = hook.wait_for(|_| true).json()["alerts"][0]["labels"].take();

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use serde_json::{Value, json};
 
 use super::delivery::save;
-use super::receivers::{run, succeed};
+use super::receivers::succeed;
 use crate::harness::{Certificate, Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos};
 use crate::installed;
 
@@ -44,7 +44,11 @@ fn an_alert_and_its_end_reach_a_mailbox_and_log_text_sets_no_header() {
     assert!(shown.contains(r"| café\r\nBcc: other") && shown.contains("Show in Logmesh: http://"), "{shown}");
     server.wait_for("grey@shop.test", "[FIRING:1] default / Errors");
     eventually(SHORT_TIMEOUT, "the closed mailbox in the status", || {
-        run(node, "status").1.contains("it answered 550 to recipient 2, but took it for others").then_some(())
+        node.client()
+            .run_with_code("status")
+            .1
+            .contains("it answered 550 to recipient 2, but took it for others")
+            .then_some(())
     });
 
     save(&client, "default", json!([{ "alert": "Never", "expr": "vector(1) > 2" }]));
@@ -72,7 +76,7 @@ fn an_email_needs_the_tls_of_its_address_and_its_password_is_never_shown() {
     ] {
         let (add, url) = ("alerts receiver add mail --replace --match Never", server.url(start, port));
         shown += &succeed(node, &format!("{add} --email ops@shop.test --from me@shop.test --smtp {url}{ca}"));
-        let (found, output) = run(node, "alerts trial mail");
+        let (found, output) = node.client().run_with_code("alerts trial mail");
         assert!(found == code && output.contains(expected), "{start} {port}: {found} {output}");
         shown += &output;
     }
@@ -85,7 +89,7 @@ fn an_email_needs_the_tls_of_its_address_and_its_password_is_never_shown() {
         ("alerts receiver list".to_owned(), 0, " to ops@shop.test"),
         ("history".to_owned(), 0, ""),
     ] {
-        let (found, output) = run(node, &words);
+        let (found, output) = node.client().run_with_code(&words);
         assert!(found == code && output.contains(expected), "{words}: {found} {output}");
         shown += &output;
     }

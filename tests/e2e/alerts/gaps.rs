@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::routes::{history, load, nanos, push};
+use super::routes::{history, load, nanos, push_line};
 use crate::harness::webhook::Webhook;
 use crate::harness::{Mesh, SHORT_TIMEOUT, Weight, eventually, run_logmesh};
 
@@ -17,8 +17,8 @@ fn a_gap_delays_resolving_and_absence_and_is_then_named() {
         let (status, _, errors) = run_logmesh(&format!("{words} --node {node}").split(' ').collect::<Vec<_>>());
         assert!(status.success(), "{errors}");
     }
-    let fail = || push(&client, "default", json!({ "app": "web", "host": "h1" }), "error: pin 4711 {{ $value }}");
-    push(&client, "default", json!({ "app": "web", "host": "h2" }), "error: only once");
+    let fail = || push_line(&client, "default", json!({ "app": "web", "host": "h1" }), "error: pin 4711 {{ $value }}");
+    push_line(&client, "default", json!({ "app": "web", "host": "h2" }), "error: only once");
     (0..2).for_each(|_| _ = fail());
     let rules = json!([
         { "alert": "Errors", "expr": "sum by (host) (count_over_time({app=`web`} |= `error` [3s])) > 1" },

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::receivers::succeed;
-use super::routes::{load, nanos, push};
+use super::routes::{load, nanos, push_line};
 use crate::harness::webhook::Webhook;
 use crate::harness::{
     Alertmanager, Client, LONG_TIMEOUT, Mesh, Prometheus, SHORT_TIMEOUT, Weight, eventually, now_nanos, size_from_env,
@@ -35,7 +35,7 @@ fn alerts_and_samples_survive_while_nodes_are_killed_in_turn() {
         let led = groups(&survivor).iter().filter(|group| group["node"] == *name).count();
         mesh.nodes[victim].kill9();
         let pushed_at = Instant::now();
-        push(&survivor, "default", json!({ "app": "fresh", "kill": kill.to_string() }), "error");
+        push_line(&survivor, "default", json!({ "app": "fresh", "kill": kill.to_string() }), "error");
         if returns_at_once {
             mesh.nodes[victim].start();
         }
@@ -82,7 +82,7 @@ fn pending_alerts_survive_stops_and_a_restart_of_all_nodes() {
 /// Pushes a line to each node, and loads the groups. Returns since when the alert `Pending` of each group is pending.
 fn start_groups(mesh: &Mesh) -> BTreeMap<String, u64> {
     for (at, node) in mesh.nodes.iter().enumerate() {
-        push(&mesh.client(at), "default", json!({ "app": "steady", "host": node.plan.name }), "error");
+        push_line(&mesh.client(at), "default", json!({ "app": "steady", "host": node.plan.name }), "error");
     }
     let (lines, client) = ("sum(count_over_time({app=`steady`}[1h]))", mesh.client(0));
     // The condition holds only with the lines of all nodes.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::delivery::save;
-use super::receivers::{run, succeed};
+use super::receivers::succeed;
 use crate::harness::webhook::{Answer, Request, Webhook};
 use crate::harness::{Mesh, SHORT_TIMEOUT, Weight, eventually};
 
@@ -54,7 +54,7 @@ fn a_trial_leaves_no_incident_open_and_the_key_is_never_shown() {
     let (mesh, mock) = (Mesh::start(1, &[("LOGMESH_LOG", "trace")]), Webhook::start());
     let (node, add) =
         (&mesh.nodes[0], format!("alerts receiver add pager --pagerduty-url {} --match Never", mock.url()));
-    let (code, mut shown) = run(node, &format!("{add} --pagerduty {KEY}0"));
+    let (code, mut shown) = node.client().run_with_code(&format!("{add} --pagerduty {KEY}0"));
     assert!(code == 2 && shown.contains("has 32 letters and digits"), "{shown}");
     mock.answer(Answer::Status(202));
     for words in [&format!("{add} --pagerduty {KEY}"), "alerts trial pager", "alerts receiver list", "history"] {
@@ -64,7 +64,7 @@ fn a_trial_leaves_no_incident_open_and_the_key_is_never_shown() {
     assert_eq!([&trigger["payload"]["severity"], &resolve["event_action"]], ["info", "resolve"]);
     assert_eq!(trigger["dedup_key"], resolve["dedup_key"]);
     mock.answer(Answer::Status(400));
-    assert!(run(node, "alerts trial pager").1.contains("it answered 400"));
+    assert!(node.client().run_with_code("alerts trial pager").1.contains("it answered 400"));
     shown.extend([mesh.client(0).get("/logmesh/v1/alerts/receivers").unwrap().text(), node.log()]);
     assert!(!shown.contains(KEY), "{shown}");
 }

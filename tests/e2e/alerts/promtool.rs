@@ -22,7 +22,7 @@ fn states_and_templates_are_those_of_prometheus() {
     ours.push(json!({ "alert": "End", "expr": logql("end") }));
     load(&client, "test", &json!({ "name": "g", "interval": "1s", "query_offset": "0s", "rules": ours }));
     let start = now_nanos() + 2 * SECOND;
-    push(&client, start, &counts);
+    push_counts(&client, start, &counts);
     let has_ended = || history(&client, "End").pop();
     eventually(2 * SHORT_TIMEOUT, "the last evaluation", has_ended);
 
@@ -89,7 +89,7 @@ fn rules(random: &str, text: &str) -> Vec<Value> {
 }
 
 /// Puts the lines of a second at its beginning, so that each window has those of one second.
-fn push(client: &Client, start: u64, counts: &[Vec<u64>]) {
+fn push_counts(client: &Client, start: u64, counts: &[Vec<u64>]) {
     let stream = |app: &str, id: &str, counts: &[u64]| {
         let lines = (0..).zip(counts).flat_map(|(step, count)| (0..*count).map(move |at| (start + step * SECOND, at)));
         let values: Value = lines.map(|(time, at)| json!([time.to_string(), format!("line {at}")])).collect();
@@ -98,10 +98,7 @@ fn push(client: &Client, start: u64, counts: &[Vec<u64>]) {
     let random = counts.iter().enumerate().map(|(id, counts)| stream("random", &id.to_string(), counts));
     let end = stream("end", "0", &[vec![0; STEPS], vec![1]].concat());
     let streams: Value = random.chain(IDS.map(|id| stream("text", id, &[3]))).chain([end]).collect();
-    let body = json!({ "streams": streams }).to_string();
-    let reply =
-        client.post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes()).expect("an answer");
-    assert_eq!(reply.status, 204, "{}", reply.text());
+    client.push_streams(None, streams);
 }
 
 /// Returns the series `ALERTS` after these events, which are in the order of time for each rule.

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::access::tokens::create;
 use crate::harness::webhook::{Answer, Webhook};
-use crate::harness::{Certificate, Mesh, Node, SHORT_TIMEOUT, Weight, eventually, run_logmesh};
+use crate::harness::{Certificate, Mesh, Node, SHORT_TIMEOUT, Weight, eventually};
 
 #[test]
 fn secrets_reach_their_receiver_and_nothing_else() {
@@ -48,7 +48,7 @@ fn secrets_reach_their_receiver_and_nothing_else() {
         ("history".to_owned(), 0, ""),
         ("alerts receiver remove hook".to_owned(), 0, "removed"),
     ] {
-        let (found, output) = run(node, &words);
+        let (found, output) = node.client().run_with_code(&words);
         assert!(found == code && output.contains(expected), "{words}: {found} {output}");
         shown += &output;
     }
@@ -82,12 +82,12 @@ fn a_receiver_is_verified_and_its_redirects_are_not_followed() {
     let add = format!("alerts receiver add hook --webhook {}", secure.url());
     succeed(node, &add);
     succeed(node, &add);
-    assert!(run(node, "alerts trial hook").1.contains("its certificate is unknown"));
+    assert!(node.client().run_with_code("alerts trial hook").1.contains("its certificate is unknown"));
     assert!(secure.requests().is_empty());
     succeed(node, &format!("{add} --replace --receiver-ca {}", certificate.cert));
     assert!(succeed(node, "alerts trial hook").contains("it answered 200 OK"));
     secure.answer(Answer::WithHeader(307, format!("location: {}", elsewhere.url())));
-    assert!(run(node, "alerts trial hook").1.contains("redirects are not followed"));
+    assert!(node.client().run_with_code("alerts trial hook").1.contains("redirects are not followed"));
     assert!(elsewhere.requests().is_empty());
 }
 
@@ -118,7 +118,7 @@ fn silences_belong_to_their_tenant_and_need_the_right() {
         (&format!("remove {id} --tenant bank"), 1, "there is no silence"),
         (&format!("remove {id} --tenant shop"), 0, "has ended"),
     ] {
-        let (found, output) = run(node, &format!("alerts silence {words}"));
+        let (found, output) = node.client().run_with_code(&format!("alerts silence {words}"));
         assert!(found == code && output.contains(expected), "{words}: {found} {output}");
     }
     assert_eq!(shop.json(SILENCES), json!([]));
@@ -129,19 +129,9 @@ fn silences_belong_to_their_tenant_and_need_the_right() {
     assert_eq!([&shop, &bank].map(|client| names(client.json("/logmesh/v1/status")["alerts"].take())), [0, 1]);
 }
 
-/// Runs `logmesh` as the admin of `node`. Returns its exit code and all its output.
-pub(super) fn run(node: &Node, words: &str) -> (i32, String) {
-    let token = fs::read_to_string(node.plan.data.join("admin.token")).unwrap_or("none".to_owned());
-    let words = format!("{words} --node {} --token {}", node.plan.http, token.trim());
-    let (status, output, log) = run_logmesh(&words.split(' ').collect::<Vec<_>>());
-    (status.code().expect("the command exits"), output + &log)
-}
-
 /// Like [`run`], for a command that must succeed.
 pub(super) fn succeed(node: &Node, words: &str) -> String {
-    let (code, output) = run(node, words);
-    assert_eq!(code, 0, "logmesh {words}: {output}");
-    output
+    node.client().run(words)
 }
 
 const TOKENS: (&str, &str) = ("LOGMESH_HTTP_AUTH", "tokens");

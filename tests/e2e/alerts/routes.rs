@@ -37,7 +37,7 @@ fn grafana_and_lokitool_get_the_answers_of_loki() {
     }
     let has_ended = || history(&other, "Always").iter().any(|event| event["state"] == "resolved").then_some(());
     eventually(SHORT_TIMEOUT, "the end of a removed rule's alert", has_ended);
-    push(&client, "fake", json!({ "app": "web" }), "a line");
+    push_line(&client, "fake", json!({ "app": "web" }), "a line");
     assert_eq!(send(&client, "POST", "/api/prom/rules/own", "fake", GROUP).status, 202);
     assert_eq!(client.get("/api/prom/rules").unwrap().text(), "{}\n", "a tenant fake with logs has its own rules");
 }
@@ -164,7 +164,7 @@ fn a_token_with_a_selector_has_its_own_rules_and_changes_are_audited() {
     };
     let [reader, all, cart] = ["", "right=alert", "right=alert&selector=%7Bteam%3D%22cart%22%7D"].map(client);
     for team in ["cart", "bank"] {
-        push(&admin, "default", json!({ "team": team }), "a line");
+        push_line(&admin, "default", json!({ "team": team }), "a line");
     }
     let rules = json!([{ "alert": "Lines", "expr": "sum by (team) (count_over_time({team=~`.+`}[5m]))" }]);
     let group = |name: &str| json!({ "name": name, "interval": "1s", "rules": rules });
@@ -192,7 +192,7 @@ fn a_token_with_a_selector_inherits_nothing_from_a_removed_group() {
     let token = crate::access::tokens::create(&mesh.nodes[0], "--right read,alert --selector {team=`cart`}");
     let (admin, cart) = (mesh.client(0), mesh.client(0).with_token(&token));
     for team in ["cart", "bank"] {
-        push(&admin, "default", json!({ "team": team }), "a line");
+        push_line(&admin, "default", json!({ "team": team }), "a line");
     }
     let rules = json!([{ "alert": "Lines", "expr": "sum by (team) (count_over_time({team=~`.+`}[5m]))" }]);
     let load_all = |client: &Client| {
@@ -239,11 +239,9 @@ pub(super) fn nanos(time: &Value) -> u64 {
 }
 
 /// Pushes a line, and returns its time.
-pub(super) fn push(client: &Client, tenant: &str, labels: Value, line: &str) -> u64 {
+pub(super) fn push_line(client: &Client, tenant: &str, labels: Value, line: &str) -> u64 {
     let time = now_nanos();
-    let body = json!({ "streams": [{ "stream": labels, "values": [[time.to_string(), line]] }] }).to_string();
-    let headers = [("x-scope-orgid", tenant), ("content-type", "application/json")];
-    assert_eq!(client.post("/loki/api/v1/push", &headers, body.as_bytes()).expect("an answer").status, 204);
+    client.push_as(tenant, &labels, json!([[time.to_string(), line]]));
     time
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::receivers::succeed;
-use super::routes::{load, push};
+use super::routes::{load, push_line};
 use crate::harness::webhook::Webhook;
 use crate::harness::{LONG_TIMEOUT, Mesh, NodePlan, Protocol, Weight, eventually, records, skip};
 use crate::limits::bounds::SmallDisk;
@@ -50,7 +50,7 @@ fn a_failing_rule_is_reported_until_it_is_corrected() {
     let (mesh, hook) = (Mesh::start(1, &[QUICK, ("LOGMESH_COPIES", "1")]), Webhook::start());
     let client = mesh.client(0);
     succeed(&mesh.nodes[0], &format!("alerts receiver add hook --webhook {}", hook.url()));
-    push(&client, "default", json!({ "app": "shop" }), "no JSON");
+    push_line(&client, "default", json!({ "app": "shop" }), "no JSON");
     let group = |stage: &str| {
         let expr = format!(r#"count_over_time({{app="shop"}} {stage} [1h]) > 5"#);
         json!({ "name": "g", "interval": "1s", "rules": [{ "alert": "Slow", "expr": expr }] })
@@ -71,7 +71,7 @@ fn a_rule_whose_lines_are_gone_is_reported_until_they_return() {
     let (node, client) = (&mesh.nodes[0], mesh.client(0));
     succeed(node, &format!("alerts receiver add hook --webhook {}", hook.url()));
     for app in ["shop", "web"] {
-        push(&client, "default", json!({ "app": app }), "started");
+        push_line(&client, "default", json!({ "app": app }), "started");
         succeed(node, &format!("alerts add {app} {{app=`{app}`}} --above 100"));
     }
     let matching =
@@ -80,7 +80,7 @@ fn a_rule_whose_lines_are_gone_is_reported_until_they_return() {
     succeed(node, "delete {app=`shop`} --since 1h --yes");
     let alert = wait(&hook, "firing", "LogmeshRuleUnmatched shop");
     assert!(summary(&alert).starts_with(r#"the rule "shop" of the tenant "default" has no lines"#), "{alert}");
-    push(&client, "default", json!({ "app": "shop" }), "started again");
+    push_line(&client, "default", json!({ "app": "shop" }), "started again");
     wait(&hook, "resolved", "LogmeshRuleUnmatched shop");
     assert!(!reported(&hook).contains(&"LogmeshRuleUnmatched web".to_owned()));
 }

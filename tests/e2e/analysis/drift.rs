@@ -7,7 +7,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::harness::webhook::Webhook;
-use crate::harness::{Client, LONG_TIMEOUT, Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos};
 
 /// Returns the country, plan and age of a request. Version 3 gets the age in months for one country.
 fn features(version: u64, at: u64) -> (&'static str, &'static str, u64) {
@@ -19,7 +19,7 @@ fn features(version: u64, at: u64) -> (&'static str, &'static str, u64) {
 }
 
 /// Sends predictions as an OpenTelemetry SDK does.
-fn push(client: &Client, tenant: &str, (version, now): (u64, u64), requests: impl Iterator<Item = u64>) {
+fn push_predictions(client: &Client, tenant: &str, (version, now): (u64, u64), requests: impl Iterator<Item = u64>) {
     let text = |key: &str, value: &str| json!({ "key": key, "value": { "stringValue": value } });
     let records = requests.map(|at| {
         let (country, plan, age) = features(version, at);
@@ -41,22 +41,17 @@ fn push(client: &Client, tenant: &str, (version, now): (u64, u64), requests: imp
     assert_eq!(client.post("/otlp/v1/logs", &headers, body.to_string().as_bytes()).unwrap().status, 200);
 }
 
-/// Runs a command whose arguments have no spaces. Returns its exit code and all its output.
-fn run(mesh: &Mesh, at: usize, command: &str) -> (i32, String) {
-    let url = mesh.client(at).url("");
-    let (status, output, errors) = run_logmesh(&Vec::from_iter(command.split(' ').chain(["--node", &url])));
-    (status.code().unwrap(), output + &errors)
-}
-
 #[track_caller]
 fn check(mesh: &Mesh, at: usize, command: &str, (code, words): (i32, &str)) -> String {
-    let (found, output) = run(mesh, at, command);
+    let (found, output) = mesh.client(at).run_with_code(command);
     assert!(found == code && output.contains(words), "{command}: {found}: {output}");
     output
 }
 
 fn wait_for(mesh: &Mesh, at: usize, command: &str, words: &str) {
-    eventually(LONG_TIMEOUT, &format!("{command}: {words}"), || run(mesh, at, command).1.contains(words).then_some(()));
+    eventually(LONG_TIMEOUT, &format!("{command}: {words}"), || {
+        mesh.client(at).run_with_code(command).1.contains(words).then_some(())
+    });
 }
 
 fn save_training(mesh: &Mesh) {
@@ -77,9 +72,11 @@ fn a_canary_gets_the_same_verdict_on_five_nodes_with_repeated_lines_and_none_wit
     let _turn = Weight::Heavy.turn();
     let (mut mesh, now) = (Mesh::start(5, &[]), now_nanos());
     for (version, count) in [(1, 10_100), (2, 600), (3, 600), (5, 20)] {
-        (0..5).for_each(|at| push(&mesh.client(at), "default", (version, now), (at as u64..count).step_by(5)));
-        push(&mesh.client(2), "default", (version, now), 0..count.min(300));
-        push(&mesh.client(0), "once", (version, now), 0..count);
+        (0..5).for_each(|at| {
+            push_predictions(&mesh.client(at), "default", (version, now), (at as u64..count).step_by(5))
+        });
+        push_predictions(&mesh.client(2), "default", (version, now), 0..count.min(300));
+        push_predictions(&mesh.client(0), "once", (version, now), 0..count);
     }
     let canary =
         |version| format!("compare {RANKER} --by model_version --of 1,{version} --check --each features_country");
@@ -172,7 +169,7 @@ fn a_rare_feature_that_is_rounded_to_zero_fails_and_a_member_number_is_an_id() {
         let (delay, failed) = (if is_rare { 100 + at * 7 % 900 } else { 0 }, u8::from(is_rare));
         json!([(now + at).to_string(), format!("v={version} member_no=m{} delay={delay} failed={failed}", at / 40)])
     };
-    crate::analysis::experiments::push(&mesh.client(0), &Vec::from_iter((0..4_000).map(line)));
+    crate::analysis::experiments::push_events(&mesh.client(0), &Vec::from_iter((0..4_000).map(line)));
     let canary = |rest| format!("compare {{app=\"shop\"}}|logfmt --by v --of 0,1 --check {rest}");
     let said = check(&mesh, 0, &canary("--fields delay"), (5, "delay (besides 0) is in 0.0% of the lines"));
     assert!(said.contains("member_no repeats"), "{said}");
@@ -183,7 +180,7 @@ fn a_rare_feature_that_is_rounded_to_zero_fails_and_a_member_number_is_an_id() {
 fn a_baseline_survives_undo_restart_and_restore_but_not_the_erasure_of_its_texts() {
     let _turn = Weight::Light.turn();
     let (mut mesh, now) = (Mesh::start(1, &[("LOGMESH_COPIES", "1")]), now_nanos());
-    [1, 4].into_iter().for_each(|version| push(&mesh.client(0), "default", (version, now), 0..400));
+    [1, 4].into_iter().for_each(|version| push_predictions(&mesh.client(0), "default", (version, now), 0..400));
     let save = |version, flags| format!("baseline save good {RANKER}|model_version=\"{version}\"{flags}");
     let compare = format!("compare {RANKER} --by model_version --of 4 --saved good --check");
     let vanished = (5, r#"vanished value: features_plan="secret-plan""#);
@@ -221,7 +218,7 @@ fn notifications_name_the_feature_the_group_and_the_old_model() {
     let _turn = Weight::Light.turn();
     let (mesh, webhook, now) = (Mesh::start(1, &[]), Webhook::start(), now_nanos());
     save_training(&mesh);
-    push(&mesh.client(0), "default", (3, now), 0..600);
+    push_predictions(&mesh.client(0), "default", (3, now), 0..600);
     let rule = |name: &str, by: &str, annotations: Value| json!({ "alert": name, "expr": format!("sum by ({by}) (count_over_time({RANKER}[10m]))"), "annotations": annotations });
     let age = |max: &str, option: &str, value: &str| json!({ "logmesh_condition": "age", "logmesh_max_age": max, option: value });
     let rules = [

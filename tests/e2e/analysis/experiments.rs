@@ -16,7 +16,7 @@ fn the_result_is_the_same_on_one_node_and_on_five_and_for_lines_sent_twice() {
     let _turn = Weight::Heavy.turn();
     let (lines, expected) = shop();
     let alone = Mesh::start(1, &[SEALS_SOON]);
-    push(&alone.client(0), &lines);
+    push_events(&alone.client(0), &lines);
     let form = format!("{SHOP}&start={}&end={}", start(), start() + 60_000_000_000);
     let report = ask(&alone.client(0), &form).json()["data"].take();
     for (variant, (name, [units, buyers, cents])) in report["variants"].as_array().unwrap().iter().zip(expected) {
@@ -48,23 +48,25 @@ fn the_result_is_the_same_on_one_node_and_on_five_and_for_lines_sent_twice() {
     let check = |client: &Client, when: &str| assert_eq!(ask(client, &form).json()["data"], report, "{when}");
     wait_sealed(&alone.client(0));
     check(&alone.client(0), "sealed");
-    push(&alone.client(0), &lines);
+    push_events(&alone.client(0), &lines);
     check(&alone.client(0), "sent twice");
 
     let mut mesh = Mesh::start(5, &[SEALS_SOON, ("LOGMESH_COPIES", "1")]);
     let share = |at: usize| Vec::from_iter(lines.iter().skip(at).step_by(5).cloned());
-    (0..5).for_each(|at| push(&mesh.client(at), &share(at)));
+    (0..5).for_each(|at| push_events(&mesh.client(at), &share(at)));
     check(&mesh.client(0), "five nodes");
     (0..5).for_each(|at| wait_sealed(&mesh.client(at)));
     check(&mesh.client(1), "five nodes, sealed");
-    (0..5).for_each(|at| push(&mesh.client((at + 1) % 5), &share(at)));
+    (0..5).for_each(|at| push_events(&mesh.client((at + 1) % 5), &share(at)));
     check(&mesh.client(2), "sent to two nodes");
 
     mesh.nodes[4].kill9();
     let reply = ask(&mesh.client(0), SHOP);
     assert!(!reply.is_complete() && reply.json()["data"]["verdict"] == "not_enough_data", "{}", reply.text());
-    assert!(run(&mesh, 6, "--outcome event:bought --check").contains("No verdict: the answer is incomplete."));
-    run(&mesh, 4, "--outcome event:bought --strict");
+    assert!(
+        run_experiment(&mesh, 6, "--outcome event:bought --check").contains("No verdict: the answer is incomplete.")
+    );
+    run_experiment(&mesh, 4, "--outcome event:bought --strict");
 }
 
 #[test]
@@ -76,7 +78,7 @@ fn units_that_exceed_the_memory_take_several_passes() {
     for (nodes, units) in [(1, 40_000), (2, 10_000)] {
         let mesh = Mesh::start(nodes, &[("LOGMESH_QUERY_MEMORY_MAX", "8MiB")]);
         for (at, lines) in Vec::from_iter((0..units).map(line)).chunks(5_000).enumerate() {
-            push(&mesh.client(at % nodes), lines);
+            push_events(&mesh.client(at % nodes), lines);
         }
         let reply = ask(&mesh.client(0), &format!("exposure={{app=`shop`}}&unit=u&variant=v{outcomes}"));
         for (at, mean) in [1.0, 2.0].into_iter().enumerate() {
@@ -90,7 +92,7 @@ fn units_that_exceed_the_memory_take_several_passes() {
 fn the_command_prints_verdicts_and_advice() {
     let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, &[]);
-    push(&mesh.client(0), &shop().0);
+    push_events(&mesh.client(0), &shop().0);
     for (code, flags, expected) in [
         (0, "--outcome event:bought --check", "b is better than control."),
         (0, "--outcome event:bought", "control  1,470  20.4%\n"),
@@ -120,7 +122,7 @@ fn the_command_prints_verdicts_and_advice() {
         (2, "--outcome count_over_time({a=`b`}[1h])", "must be a log query"),
         (2, "--outcome a --by user.id", "more than 100 groups"),
     ] {
-        let said = run(&mesh, code, flags);
+        let said = run_experiment(&mesh, code, flags);
         assert!(said.contains(expected), "{flags}: {said}");
     }
     let url = mesh.client(0).url("");
@@ -129,7 +131,7 @@ fn the_command_prints_verdicts_and_advice() {
             .0
             .success()
     );
-    let said = run(&mesh, 6, "--outcome event:bought --check");
+    let said = run_experiment(&mesh, 6, "--outcome event:bought --check");
     assert!(said.contains("found only 1 variant, \"control\", with 1500 units; check --variant"), "{said}");
 }
 
@@ -159,7 +161,7 @@ fn lines_of_python_and_pandas_give_the_right_verdict() {
             add("left", id, r#", "bought": true"#);
         }
     }
-    push(&mesh.client(0), &lines);
+    push_events(&mesh.client(0), &lines);
     for _ in 0..2 {
         for (code, flags, expected) in [
             (
@@ -175,7 +177,7 @@ fn lines_of_python_and_pandas_give_the_right_verdict() {
             (6, "--outcome event:left --value ms --tolerance 1", "most lines of the outcome are left out"),
             (6, "--outcome event:seen --value score --better lower", "100.0% in \"b\" have no number, but 0.0%"),
         ] {
-            let said = run(&mesh, code, &format!("{flags} --check"));
+            let said = run_experiment(&mesh, code, &format!("{flags} --check"));
             assert!(said.contains(expected), "{flags}: {said}");
         }
         wait_sealed(&mesh.client(0));
@@ -206,7 +208,7 @@ fn verdicts_consider_harm_mixed_units_the_end_and_the_start() {
             add(100, "seen", "model=b");
         }
     }
-    push(&mesh.client(0), &lines);
+    push_events(&mesh.client(0), &lines);
     let (early, late) = (format!("--to {}", start() + 50_000_000_000), format!("--from {}", start() + 1000));
     for (code, flags, range, expected) in [
         (
@@ -230,7 +232,7 @@ fn verdicts_consider_harm_mixed_units_the_end_and_the_start() {
         ),
         (6, "--outcome event:bought", &late, "exposures of 1,000 units precede the time range"),
     ] {
-        let said = run(&mesh, code, &format!("{flags} {range} --check"));
+        let said = run_experiment(&mesh, code, &format!("{flags} {range} --check"));
         assert!(said.starts_with("Lines from ") && said.contains(expected), "{flags}: {said}");
         assert_eq!(said.contains("precede the time range, counted"), range == late, "{said}");
     }
@@ -319,17 +321,13 @@ fn ask(client: &Client, form: &str) -> Reply {
 }
 
 /// Runs the command on the lines of [`shop`], and returns all that it prints.
-fn run(mesh: &Mesh, code: i32, flags: &str) -> String {
-    let url = mesh.client(0).url("");
-    let all = format!("experiment --node {url} --exposure event:seen --unit user.id --variant model {flags}");
-    let (status, out, errors) = run_logmesh(&Vec::from_iter(all.split(' ')));
-    assert_eq!(status.code(), Some(code), "{flags}: {out}{errors}");
-    out + &errors
+fn run_experiment(mesh: &Mesh, code: i32, flags: &str) -> String {
+    let words = format!("experiment --exposure event:seen --unit user.id --variant model {flags}");
+    mesh.client(0).run_expecting(code, &words)
 }
 
-pub(crate) fn push(client: &Client, values: &[Value]) {
-    let body = json!({"streams": [{"stream": {"app": "shop"}, "values": values}]}).to_string();
-    assert_eq!(client.post("/loki/api/v1/push", &[JSON], body.as_bytes()).unwrap().status, 204);
+pub(crate) fn push_events(client: &Client, values: &[Value]) {
+    client.push(&json!({ "app": "shop" }), values);
 }
 
 pub(crate) fn wait_sealed(client: &Client) {

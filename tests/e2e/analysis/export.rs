@@ -24,7 +24,7 @@ fn rows_have_the_labels_fields_and_line_of_the_pipeline() {
     let lines =
         [r#"{"status":503,"took":"1.5s","size":"2 KiB","msg":"card declined"}"#, r#"{"status":"n/a","msg":"=1+1"}"#];
     let values = [json!([at.to_string(), lines[0], metadata]), json!([(at + 1).to_string(), lines[1]])];
-    push_values(&client, "default", &json!({"app": "web", "pod": "p1"}), &values);
+    client.push_as("default", &json!({"app": "web", "pod": "p1"}), &values);
     assert!(client.post("/logmesh/v1/lines?app=raw", &[], b"caf\xe9 \xff\n").unwrap().status < 300);
 
     let query = r#"{app="web"} | json | label_format instance=pod | line_format "{{.msg}}""#;
@@ -95,7 +95,7 @@ fn a_token_exports_only_its_tenants_and_streams() {
     let client = mesh.client(0);
     for (tenant, pod) in [("a", "p1"), ("a", "p2"), ("_b*", "p1"), ("c", "p1")] {
         let values = [json!([hour(1).to_string(), format!("{tenant} {pod}")])];
-        push_values(&client, tenant, &json!({"app": "web", "pod": pod}), &values);
+        client.push_as(tenant, &json!({"app": "web", "pod": pod}), &values);
     }
     let path = "/logmesh/v1/tokens?right=read&tenant=a&tenant=_b*&selector=%7Bpod%3D%22p1%22%7D";
     let narrow = client.post(path, &[], b"").unwrap().json()["token"].as_str().unwrap().to_owned();
@@ -119,7 +119,7 @@ fn a_token_exports_only_its_tenants_and_streams() {
 fn a_bucket_gets_the_same_files_and_later_only_the_changed_ones() {
     let _turn = Weight::Light.turn();
     let (mesh, s3) = (Mesh::start(1, &[]), S3::start());
-    push(&mesh.client(0), "web", &[(hour(3), "one"), (hour(2), "two"), (hour(2) + 1, "three")]);
+    push_lines(&mesh.client(0), "web", &[(hour(3), "one"), (hour(2), "two"), (hour(2) + 1, "three")]);
     let run = |more: &[&str]| {
         let arguments = ["export", QUERY, "--since", "1d", "--format", "jsonl", "--node", &mesh.client(0).url("")];
         let output = s3.logmesh().args(arguments).args(["--out", &s3.location("lake")]).args(more).output().unwrap();
@@ -130,7 +130,7 @@ fn a_bucket_gets_the_same_files_and_later_only_the_changed_ones() {
         (Vec::from_iter(s3.keys("lake/default").iter().map(lines)), said)
     };
     assert_eq!(run(&["--file-size", "1"]).0, [1, 1, 1]);
-    push(&mesh.client(0), "web", &[(hour(2) + 2, "late")]);
+    push_lines(&mesh.client(0), "web", &[(hour(2) + 2, "late")]);
     let (lines, said) = run(&[]);
     assert!(lines == [1, 3] && said.contains("written: 1, unchanged: 1"), "{lines:?} {said}");
     assert_eq!(s3.get("lake/_SUCCESS"), b"");
@@ -195,16 +195,9 @@ impl Export {
     }
 }
 
-fn push(client: &Client, app: &str, entries: &[(u64, &str)]) {
+fn push_lines(client: &Client, app: &str, entries: &[(u64, &str)]) {
     let values = Vec::from_iter(entries.iter().map(|(at, line)| json!([at.to_string(), line])));
-    push_values(client, "default", &json!({"app": app}), &values);
-}
-
-fn push_values(client: &Client, tenant: &str, labels: &Value, values: &[Value]) {
-    let body = json!({"streams": [{"stream": labels, "values": values}]}).to_string();
-    let headers = [("Content-Type", "application/json"), ("X-Scope-OrgID", tenant)];
-    let reply = client.post("/loki/api/v1/push", &headers, body.as_bytes()).unwrap();
-    assert_eq!(reply.status, 204, "{}", reply.text());
+    client.push_as("default", &json!({"app": app}), &values);
 }
 
 /// Hides the entries of the default tenant's last day that match.

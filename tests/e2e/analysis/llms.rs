@@ -9,9 +9,7 @@ use std::process::Command;
 use logmesh_store::damage::search;
 use serde_json::{Value, json};
 
-use crate::harness::{
-    Client, LONG_TIMEOUT, Mesh, Received, Tail, Weight, binary, count, eventually, now_nanos, run_logmesh,
-};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Received, Tail, Weight, binary, count, eventually, now_nanos};
 use crate::installed;
 use crate::storage::damage::wait_sealed;
 
@@ -28,7 +26,7 @@ fn a_value_of_one_mebibyte_is_whole_and_a_longer_one_keeps_its_ends() {
     );
     let found = entries(&mesh, "service_name:whole");
     assert!(found.len() == 2 && found.iter().all(|entry| parsed(&entry["labels"]["messages"]) == messages(&whole)));
-    assert!(found.iter().any(|entry| entry["line"] == whole) && !run(&mesh, &["status"]).contains("\ncut "));
+    assert!(found.iter().any(|entry| entry["line"] == whole) && !output_of(&mesh, &["status"]).contains("\ncut "));
 
     push_otlp(&client, "cut", attribute(&long));
     push_otlp(&client, "cut", json!({ "body": any_value(&messages(&long)) }));
@@ -42,7 +40,7 @@ fn a_value_of_one_mebibyte_is_whole_and_a_longer_one_keeps_its_ends() {
         assert!(text.starts_with("Rule 0:") && text.ends_with(QUESTION) && text.len() > 900_000);
         assert_eq!(text.matches("[…cut…]").count(), 1);
     }
-    let status = run(&mesh, &["status"]);
+    let status = output_of(&mesh, &["status"]);
     assert!(status.contains("limits.line_bytes_max, limits.metadata_bytes_max (records: 2,"), "{status}");
     let metrics = client.get("/metrics").unwrap().text();
     let cut = metrics.lines().filter(|line| line.starts_with("logmesh_records_cut_total"));
@@ -53,7 +51,7 @@ fn a_value_of_one_mebibyte_is_whole_and_a_longer_one_keeps_its_ends() {
 fn a_long_prompt_is_redacted_followed_copied_sealed_restored_and_erased() {
     let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(2, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")]);
-    run(&mesh, &["rules", "add", "pin", "--redact", "--regex", "PIN[0-9]+", "--yes"]);
+    output_of(&mesh, &["rules", "add", "pin", "--redact", "--regex", "PIN[0-9]+", "--yes"]);
     assert_eq!(push_loki(&mesh.client(0), "chat", vec![entry("started", &json!({}))]), 204);
     let mut tail = Tail::open(&mesh.client(1), &[("query", r#"{service_name="chat"}"#)], &[]).unwrap();
     let (text, mut received) = (format!("{} PIN4711", prompt(1 << 20)), Received::default());
@@ -66,18 +64,18 @@ fn a_long_prompt_is_redacted_followed_copied_sealed_restored_and_erased() {
     (0..2).for_each(|at| wait_sealed(&mesh.client(at)));
     let directory = tempfile::tempdir().unwrap();
     let backup = directory.path().join("backup").display().to_string();
-    run(&mesh, &["backup", "--to", &backup]);
+    output_of(&mesh, &["backup", "--to", &backup]);
     mesh.nodes.swap(0, 1);
     mesh.nodes[1].kill9();
     assert!(entries(&mesh, "xylophone")[0]["labels"]["prompt"] == stored);
 
     let mesh = Mesh::start(1, &[]);
-    run(&mesh, &["restore", "--from", &backup]);
+    output_of(&mesh, &["restore", "--from", &backup]);
     assert!(entries(&mesh, "xylophone")[0]["labels"]["prompt"] == stored);
     assert!(!search(&mesh.nodes[0].plan.data, "xylophone").is_empty());
-    run(&mesh, &["delete", "--text", "xylophone", "--now", "--yes"]);
+    output_of(&mesh, &["delete", "--text", "xylophone", "--now", "--yes"]);
     assert_eq!(count(&mesh.client(0), r#"{service_name="chat"}"#), 1);
-    let is_erased = || run(&mesh, &["delete", "--status"]).contains("  erased  ");
+    let is_erased = || output_of(&mesh, &["delete", "--status"]).contains("  erased  ");
     let is_gone = || (is_erased() && search(&mesh.nodes[0].plan.data, "xylophone").is_empty()).then_some(());
     eventually(LONG_TIMEOUT, "no file has the prompt", is_gone);
 }
@@ -98,7 +96,7 @@ fn a_terminal_gets_the_ends_of_long_values_and_a_pipe_gets_all() {
         let shown = on_terminal(&mesh, words);
         assert!(shown.contains(QUESTION) && !shown.contains("Rule 100:"), "{shown}");
     }
-    assert_eq!(run(&mesh, &["query", "xylophone"]).matches("Rule 100:").count(), 100);
+    assert_eq!(output_of(&mesh, &["query", "xylophone"]).matches("Rule 100:").count(), 100);
 }
 
 #[test]
@@ -211,7 +209,10 @@ fn push_loki(client: &Client, service: &str, values: Vec<Value>) -> u16 {
 }
 
 fn entries(mesh: &Mesh, words: &str) -> Vec<Value> {
-    run(mesh, &["query", words, "--output", "jsonl"]).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    output_of(mesh, &["query", words, "--output", "jsonl"])
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect()
 }
 
 fn parsed(text: &Value) -> Value {
@@ -219,10 +220,8 @@ fn parsed(text: &Value) -> Value {
 }
 
 /// Runs a command on the first node, and returns its output.
-fn run(mesh: &Mesh, arguments: &[&str]) -> String {
-    let (status, output, errors) = run_logmesh(&[arguments, &["--node", &mesh.client(0).url("")]].concat());
-    assert!(status.success(), "{arguments:?}: {errors}");
-    output
+fn output_of(mesh: &Mesh, arguments: &[&str]) -> String {
+    mesh.client(0).output_of(arguments).unwrap()
 }
 
 fn on_terminal(mesh: &Mesh, words: &str) -> String {

@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 
 use crate::access::tokens::create;
-use crate::analysis::experiments::{SEALS_SOON, push, wait_sealed};
+use crate::analysis::experiments::{SEALS_SOON, push_events, wait_sealed};
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_nanos, run_logmesh};
 
 #[test]
@@ -29,26 +29,26 @@ fn metrics_equal_those_of_scikit_learn_and_fairlearn_on_one_node_and_on_five_and
         }
     };
     let alone = Mesh::start(1, &[SEALS_SOON]);
-    push(&alone.client(0), &lines);
+    push_events(&alone.client(0), &lines);
     check(&alone.client(0), "one node");
     wait_sealed(&alone.client(0));
-    push(&alone.client(0), &lines);
+    push_events(&alone.client(0), &lines);
     check(&alone.client(0), "sealed and sent twice");
 
     let mut mesh = Mesh::start(5, &[SEALS_SOON, ("LOGMESH_COPIES", "1")]);
     let share = |at: usize| Vec::from_iter(lines.iter().skip(at).step_by(5).cloned());
-    (0..5).for_each(|at| push(&mesh.client(at), &share(at)));
+    (0..5).for_each(|at| push_events(&mesh.client(at), &share(at)));
     (0..5).for_each(|at| wait_sealed(&mesh.client(at)));
     check(&mesh.client(0), "five nodes");
-    (0..5).for_each(|at| push(&mesh.client((at + 1) % 5), &share(at)));
+    (0..5).for_each(|at| push_events(&mesh.client((at + 1) % 5), &share(at)));
     check(&mesh.client(2), "sent to two nodes");
 
     let flags = "--prediction e:p --outcome e:o --id id --outcome-id ref --score risk --label fraud --version model";
-    run(&mesh, 0, &format!("{flags} --min auc=0.5 --check"));
+    run_quality(&mesh, 0, &format!("{flags} --min auc=0.5 --check"));
     mesh.nodes[4].kill9();
-    let said = run(&mesh, 6, &format!("{flags} --min auc=0.5 --check"));
+    let said = run_quality(&mesh, 6, &format!("{flags} --min auc=0.5 --check"));
     assert!(said.contains("No verdict: the answer is incomplete."), "{said}");
-    run(&mesh, 4, &format!("{flags} --strict"));
+    run_quality(&mesh, 4, &format!("{flags} --strict"));
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn predictions_that_exceed_the_memory_take_several_passes() {
         let mesh = Mesh::start(nodes, &[("LOGMESH_QUERY_MEMORY_MAX", "8MiB")]);
         let text = |id: i64| format!("id={id} v={} items={items} item={}", id % 2, id % 2);
         for (at, lines) in Vec::from_iter((0..count).map(|id| line(id, &text(id)))).chunks(800).enumerate() {
-            push(&mesh.client(at % nodes), lines);
+            push_events(&mesh.client(at % nodes), lines);
         }
         let form = "prediction={app=`shop`}&outcome={app=`shop`}&id=id&version=v&task=ranking&predicted=items&item=item&top=100";
         let versions = ask(&mesh.client(0), form).json()["data"]["versions"].take();
@@ -75,7 +75,7 @@ fn predictions_that_exceed_the_memory_take_several_passes() {
 fn the_command_passes_only_what_the_labels_prove() {
     let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, &[]);
-    push(&mesh.client(0), &orders());
+    push_events(&mesh.client(0), &orders());
     for (code, flags, expected) in [
         (0, "--min accuracy=0.6,auc=0.6 --min recall=50%", "Passes: all requirements are met."),
         (0, "--min accuracy=0.6", "are met. This assumes independent predictions"),
@@ -123,7 +123,7 @@ fn the_command_passes_only_what_the_labels_prove() {
     ] {
         let usual = ORDERS.iter().filter(|(name, _)| !flags.contains(&format!("--{name} ")));
         let usual = String::from_iter(usual.map(|(name, value)| format!("--{name} {value} ")));
-        let said = run(&mesh, code, &format!("{usual}{flags} --check"));
+        let said = run_quality(&mesh, code, &format!("{usual}{flags} --check"));
         assert!(said.contains(expected), "{flags}: {said}");
     }
     let misspelt = mesh.client(0).post(PATH, &[], format!("{}&mni=auc=1", orders_form()).as_bytes()).unwrap();
@@ -141,7 +141,7 @@ fn other_spellings_of_classes_and_lists_cause_no_wrong_verdict() {
         let more = format!("right={spam} list=(7,8) item=7 {}", ["team=a", "", ""][id % 3]);
         format!("id={id} risk={risk} guess={guess} spam={spam} mixed={mixed} other={other} {more}")
     };
-    push(&mesh.client(0), &Vec::from_iter((0..600).map(|id| line(0, &text(id)))));
+    push_events(&mesh.client(0), &Vec::from_iter((0..600).map(|id| line(0, &text(id)))));
     let spam = "--label spam --positive Yes --max false_positive_rate=0.1";
     for (code, flags, expected) in [
         (6, "--predicted guess --label risk --min accuracy=0.9", "None and null are no class"),
@@ -152,7 +152,8 @@ fn other_spellings_of_classes_and_lists_cause_no_wrong_verdict() {
         (6, &format!("--predicted right {spam} --by team"), "66.7% of the predictions lack a group"),
         (0, "--task ranking --predicted list --item item --min ndcg=0.9", "ndcg is 1.0000"),
     ] {
-        let said = run(&mesh, code, &format!("--prediction app:shop --outcome app:shop --id id {flags} --check"));
+        let said =
+            run_quality(&mesh, code, &format!("--prediction app:shop --outcome app:shop --id id {flags} --check"));
         assert!(said.contains(expected), "{flags}: {said}");
     }
 }
@@ -164,7 +165,7 @@ fn deleted_outcomes_and_those_that_a_token_cannot_read_are_no_labels() {
     let admin = mesh.client(0);
     let (outcomes, predictions): (Vec<_>, Vec<_>) =
         orders().into_iter().partition(|it| it.to_string().contains("settled"));
-    push(&admin, &predictions);
+    push_events(&admin, &predictions);
     let body = json!({"streams": [{"stream": {"app": "bank"}, "values": outcomes}]}).to_string();
     admin.post("/loki/api/v1/push", &[("Content-Type", "application/json")], body.as_bytes()).unwrap();
     let labelled = |client: &Client| ask(client, &orders_form()).json()["data"]["versions"][0]["labelled"].take();
@@ -179,7 +180,7 @@ fn deleted_outcomes_and_those_that_a_token_cannot_read_are_no_labels() {
 fn an_alert_fires_for_a_worse_version_and_a_blind_rule_is_not_normal() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
-    push(&mesh.client(0), &orders());
+    push_events(&mesh.client(0), &orders());
     let rule = |name: &str, more: &[(&str, &str)]| {
         let options = ORDERS[1..].iter().chain(&[("condition", "quality")]).chain(more);
         let annotations = Value::from_iter(options.map(|(name, value)| (format!("logmesh_{name}"), *value)));
@@ -269,11 +270,8 @@ fn ask(client: &Client, form: &str) -> Reply {
 }
 
 /// Runs the command, and returns all that it prints.
-fn run(mesh: &Mesh, code: i32, flags: &str) -> String {
-    let all = format!("quality --node {} {flags}", mesh.client(0).url(""));
-    let (status, out, errors) = run_logmesh(&Vec::from_iter(all.split(' ')));
-    assert_eq!(status.code(), Some(code), "{flags}: {out}{errors}");
-    out + &errors
+fn run_quality(mesh: &Mesh, code: i32, flags: &str) -> String {
+    mesh.client(0).run_expecting(code, &format!("quality {flags}"))
 }
 
 /// Returns the time of the first prediction: a full hour, about 12 hours before the tests.

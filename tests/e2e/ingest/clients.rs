@@ -61,19 +61,28 @@ fn curl_can_push_and_query() {
     let file = mesh.directory().join("body");
     fs::write(&file, text).unwrap();
     let data = format!("@{}", file.display());
-    let output =
-        run(Command::new("curl").args(["-sS", "-i", "--data-binary", &data, &url("/logmesh/v1/lines?app=curl")]));
+    let output = run_client(Command::new("curl").args([
+        "-sS",
+        "-i",
+        "--data-binary",
+        &data,
+        &url("/logmesh/v1/lines?app=curl"),
+    ]));
     let answer = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(answer.contains("HTTP/1.1 204") && answer.contains("logmesh-copies: 1"), "{answer}");
-    let asked = run(Command::new("curl")
-        .args(["-sS", "-G", "--data-urlencode"])
-        .args([r#"query=sum(count_over_time({app="curl"}[1h]))"#, &url("/loki/api/v1/query")]));
+    let asked = run_client(
+        Command::new("curl")
+            .args(["-sS", "-G", "--data-urlencode"])
+            .args([r#"query=sum(count_over_time({app="curl"}[1h]))"#, &url("/loki/api/v1/query")]),
+    );
     let answer: Value = serde_json::from_slice(&asked.stdout).unwrap();
     assert_eq!(answer["data"]["result"][0]["value"][1], "30000", "{answer}");
     // Grafana sends queries as forms.
-    let asked = run(Command::new("curl")
-        .args(["-sS", "--data-urlencode", r#"query={app="curl"} |= "029999""#, "-d", "limit=5"])
-        .arg(url("/loki/api/v1/query_range")));
+    let asked = run_client(
+        Command::new("curl")
+            .args(["-sS", "--data-urlencode", r#"query={app="curl"} |= "029999""#, "-d", "limit=5"])
+            .arg(url("/loki/api/v1/query_range")),
+    );
     let answer: Value = serde_json::from_slice(&asked.stdout).unwrap();
     assert_eq!(answer["data"]["result"][0]["values"].as_array().map(Vec::len), Some(1), "{answer}");
 }
@@ -83,7 +92,7 @@ fn the_opentelemetry_sdk_for_python_can_push() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     let url = mesh.client(0).url("/otlp/v1/logs");
-    run(secure(installed::python(), &mesh, "push").arg(script("opentelemetry_sdk.py")).arg(url));
+    run_client(secure(installed::python(), &mesh, "push").arg(script("opentelemetry_sdk.py")).arg(url));
     let found = find_all(&mesh.client(0), r#"{service_name="shop"}"#);
     assert_eq!(found.lines.len(), 51, "{:?}", found.lines.keys().next());
     assert_eq!(count(&mesh.client(0), r#"{service_name="shop"} | order = `o-7`"#), 1, "attributes are metadata");
@@ -96,7 +105,7 @@ fn the_loki_handler_of_python_logging_can_push() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     let url = mesh.client(0).url("/loki/api/v1/push");
-    run(secure(installed::python(), &mesh, "push").arg(script("logging_handler.py")).arg(url));
+    run_client(secure(installed::python(), &mesh, "push").arg(script("logging_handler.py")).arg(url));
     let half =
         r#"{app="python-logging", severity="warning", logger="shop", part="1", paid="false", user=""} |= "Zürich""#;
     let found = find_all(&mesh.client(0), half);
@@ -116,7 +125,7 @@ fn pino_and_winston_can_push() {
         // Node.js looks for modules next to the script.
         let copy = directory.join(format!("{name}.mjs"));
         fs::copy(script(&format!("{name}.mjs")), &copy).unwrap();
-        run(secure("node", &mesh, "push").arg(&copy).arg(&url));
+        run_client(secure("node", &mesh, "push").arg(&copy).arg(&url));
         let all = format!("{{app={name:?}}}");
         eventually(SHORT_TIMEOUT, "all lines are found", || (count(&mesh.client(0), &all) == 20).then_some(()));
         let found = find_all(&mesh.client(0), selector);
@@ -194,7 +203,7 @@ fn json_of(arguments: &[&str]) -> Value {
     serde_json::from_str(&out).unwrap_or_else(|error| panic!("{arguments:?} ({error}): {out}"))
 }
 
-fn run(command: &mut Command) -> Output {
+fn run_client(command: &mut Command) -> Output {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     output

@@ -1,14 +1,10 @@
 //! The costs of logs, and the rules that reduce them by level, field, words or a sample.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::harness::{
-    Client, LONG_TIMEOUT, Mesh, Node, SHORT_TIMEOUT, Weight, count, eventually, find_all, now_nanos, run_logmesh,
-};
+use crate::harness::{LONG_TIMEOUT, Mesh, SHORT_TIMEOUT, Weight, count, eventually, find_all, now_nanos};
 use crate::ingest::forwarders::harness::{create_key, forwarder_plan, members, start_forwarder};
 use crate::mesh::clocks::restart_with_clock;
 
@@ -23,7 +19,7 @@ fn a_preview_says_why_a_rule_matches_nothing_and_its_advice_works() {
         r#"{"level":"info","msg":"debug mode is off","route":"/healthz"}"#,
         "level=error msg=timeout route=/cart",
     ];
-    push(&client, &json!({"app": "api"}), &at_once(lines));
+    client.push(&json!({"app": "api"}), at_once(lines));
     for (flags, reason, advice) in [
         (
             ["--selector", r#"{level="debug"}"#],
@@ -42,16 +38,16 @@ fn a_preview_says_why_a_rule_matches_nothing_and_its_advice_works() {
         (["--regex", "route=/healthz"], "regex", "--words 'route:/healthz'"),
         (["--filter", r#"| route="/cart""#], "passes the filter", r#"--filter '| fields | route="/cart"'"#),
     ] {
-        let said = run(node, &[&["rules", "add", "r", "--drop", "--dry-run"][..], &flags].concat());
+        let said = node.client().run(&[&["rules", "add", "r", "--drop", "--dry-run"][..], &flags].concat());
         assert!(said.contains("The rule matches nothing: ") && said.contains(reason), "{said}");
         assert!(said.contains(advice) && said.contains("Write ") != advice.is_empty(), "{said}");
     }
-    let said = run(node, &["rules", "add", "debug", "--drop", "--level", "debug,trace"]);
+    let said = node.client().run(&["rules", "add", "debug", "--drop", "--level", "debug,trace"]);
     assert!(said.contains("2 of 4 records") && !said.contains("matches nothing"), "{said}");
-    run(node, &["rules", "add", "unseen", "--drop", "--words", "service:later route:/healthz"]);
-    push(&client, &json!({"app": "later"}), &at_once(lines));
+    node.client().run(&["rules", "add", "unseen", "--drop", "--words", "service:later route:/healthz"]);
+    client.push(&json!({"app": "later"}), at_once(lines));
     assert_eq!(Vec::from_iter(find_all(&client, r#"{app="later"}"#).lines.into_keys()), [lines[3]]);
-    let said = run(node, &[&["rules", "test"][..], &lines].concat());
+    let said = node.client().run(&[&["rules", "test"][..], &lines].concat());
     assert!(said.contains("rule debug would drop 2 of 4 lines") && said.contains(lines[2]), "{said}");
 }
 
@@ -69,7 +65,7 @@ fn a_rule_keeps_the_saved_field_that_it_was_added_with() {
     assert!(add("").text().contains("name that tenant"));
     assert_eq!(add("&tenant=default").status, 204);
     save("(?P<job>tick)");
-    ["cron", "other"].iter().for_each(|app| push(&client, &json!({"app": app}), &at_once(["ran tick", "lost tick"])));
+    ["cron", "other"].iter().for_each(|app| client.push(&json!({"app": app}), at_once(["ran tick", "lost tick"])));
     assert_eq!(Vec::from_iter(find_all(&client, r#"{app="cron"}"#).lines.into_keys()), ["lost tick"]);
     assert_eq!(count(&client, r#"{app="other"}"#), 2);
 }
@@ -92,11 +88,11 @@ fn a_sample_has_whole_traces_from_members_and_forwarders_and_counts_a_retry_once
     ];
     let plain = at_once((0..2000).map(|at| format!("level=info n={at}")).chain(["level=error n=0".to_owned()]));
     for (client, records) in &parts {
-        push(client, &json!({"app": "traced"}), records);
-        push(client, &json!({"app": "plain"}), &plain);
+        client.push(&json!({"app": "traced"}), records);
+        client.push(&json!({"app": "plain"}), &plain);
     }
-    push(&mesh.client(0), &json!({"app": "traced"}), &parts[1].1);
-    push(&web.client(), &json!({"app": "quiet"}), &at_once(["its host is web only on a member"]));
+    mesh.client(0).push(&json!({"app": "traced"}), &parts[1].1);
+    web.client().push(&json!({"app": "quiet"}), at_once(["its host is web only on a member"]));
     let client = mesh.client(0);
     let kept = |selector| count(&web.client(), selector);
     let (traces, lines) = (kept(r#"{app="traced"}"#), kept(r#"{app="plain"}"#));
@@ -126,20 +122,20 @@ fn a_rule_that_has_matched_nowhere_for_days_says_so() {
         assert_eq!(mesh.client(0).post(&path, &[], b"").unwrap().status, 204);
     }
     let backup = mesh.directory().join("backup").display().to_string();
-    run(&mesh.nodes[0], &["backup", "--to", &backup]);
-    run(&mesh.nodes[0], &["rules", "remove", "never"]);
-    run(&mesh.nodes[0], &["rules", "add", "never", "--drop", "--words", "typo"]);
+    mesh.nodes[0].client().run(&["backup", "--to", &backup]);
+    mesh.nodes[0].client().run(&["rules", "remove", "never"]);
+    mesh.nodes[0].client().run(&["rules", "add", "never", "--drop", "--words", "typo"]);
     let web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
-    assert!(!run(&mesh.nodes[0], &["rules", "list"]).contains("matched nothing"));
+    assert!(!mesh.nodes[0].client().run(&["rules", "list"]).contains("matched nothing"));
     restart_with_clock(&mut mesh.nodes[0], "+5d");
     let idle = || mesh.client(0).json("/logmesh/v1/status")["idle_rules"].take();
     assert_eq!(idle(), json!({"never": 4, "here": 4, "there": 4}));
-    push(&mesh.client(0), &json!({"app": "a"}), &at_once(["here"]));
-    push(&web.client(), &json!({"app": "a"}), &at_once(["there"]));
+    mesh.client(0).push(&json!({"app": "a"}), at_once(["here"]));
+    web.client().push(&json!({"app": "a"}), at_once(["there"]));
     eventually(LONG_TIMEOUT, "the matches are noticed", || (idle() == json!({"never": 4})).then_some(()));
-    let said = run(&mesh.nodes[0], &["rules", "list"]);
+    let said = mesh.nodes[0].client().run(&["rules", "list"]);
     assert!(said.contains("rule never has matched nothing for 4 days") && !said.contains("here has"), "{said}");
-    run(&mesh.nodes[0], &["restore", "--from", &backup, "--rewind", "--yes"]);
+    mesh.nodes[0].client().run(&["restore", "--from", &backup, "--rewind", "--yes"]);
     assert_eq!(idle(), json!({}), "the restored rule has had no time to match");
 }
 
@@ -149,8 +145,8 @@ fn a_small_sample_is_no_problem_but_a_rule_that_drops_all_is() {
     let mesh = Mesh::start(1, &[]);
     for (rule, is_problem) in [("name=few&action=sample&one_in=1000", false), ("name=none&action=drop", true)] {
         assert_eq!(mesh.client(0).post(&format!("{RULES}?{rule}&words=tick"), &[], b"").unwrap().status, 204);
-        push(&mesh.client(0), &json!({"app": "a"}), &at_once(["tick"; 500]));
-        let said = run(&mesh.nodes[0], &["status"]);
+        mesh.client(0).push(&json!({"app": "a"}), at_once(["tick"; 500]));
+        let said = mesh.nodes[0].client().run(&["status"]);
         assert!(said.contains("of 500 recent records") && said.contains("nearly all") == is_problem, "{said}");
     }
 }
@@ -168,10 +164,10 @@ fn costs_are_counted_for_the_mesh_and_say_what_is_not_known() {
         (|at| format!("level=debug cache hit key={at:04}"), |at| format!("level=info order {at:04} is paid"));
     for at in 0..2 {
         let cache = json!({"service_name": "cache", "host": format!("h{at}")});
-        push(&mesh.client(at), &cache, &day(0, 200, hit));
-        push(&mesh.client(at), &cache, &day(1, 100, hit));
+        mesh.client(at).push(&cache, day(0, 200, hit));
+        mesh.client(at).push(&cache, day(1, 100, hit));
     }
-    push(&mesh.client(1), &json!({"service_name": "shop"}), &day(0, 50, paid));
+    mesh.client(1).push(&json!({"service_name": "shop"}), day(0, 50, paid));
     let reply = mesh.client(0).get(COSTS).unwrap();
     let (costs, hit_bytes) = (reply.json(), hit(0).len());
     let rows = |rows: &Value| -> Value {
@@ -187,7 +183,7 @@ fn costs_are_counted_for_the_mesh_and_say_what_is_not_known() {
     let disks = |state: &str| Some(mesh.client(0).json(COSTS)["disks"].take()).filter(|disks| disks["state"] == state);
     let never = eventually(LONG_TIMEOUT, "both nodes know their rate", || disks("never"));
     assert!(never["bytes_per_day"].as_u64() > never["nodes"][0]["bytes_per_day"].as_u64(), "{never}");
-    let said = run(&mesh.nodes[0], &["costs", "--limit", "1"]);
+    let said = mesh.nodes[0].client().run(&["costs", "--limit", "1"]);
     for text in ["+100%   400    cache", "and 2 more", r#"--filter '|> "level=debug cache hit key=<_>"'"#, "never full"]
     {
         assert!(said.contains(text), "{text}: {said}");
@@ -197,27 +193,12 @@ fn costs_are_counted_for_the_mesh_and_say_what_is_not_known() {
     }
     mesh.nodes[1].kill9();
     mesh.wait_member(0, &mesh.nodes[1].plan.name, "away");
-    let said = run(&mesh.nodes[0], &["costs"]);
+    let said = mesh.nodes[0].client().run(&["costs"]);
     assert!(said.starts_with("incomplete: ") && said.contains("copies: unknown, because the node is away"), "{said}");
-}
-
-/// Returns the output and the errors of a command that succeeds.
-fn run(node: &Node, words: &[&str]) -> String {
-    let (url, token, mut words) = (node.client().url(""), node.plan.data.join("admin.token"), words.to_vec());
-    words.extend(token.exists().then(|| ["--token-file", token.to_str().unwrap()]).into_iter().flatten());
-    let (status, output, errors) = run_logmesh(&[&words[..], &["--node", &url]].concat());
-    assert!(status.success(), "{words:?}: {errors}");
-    output + &errors
 }
 
 fn at_once(lines: impl IntoIterator<Item = impl AsRef<str>>) -> Value {
     (now_nanos() - HOUR / 60..).zip(lines).map(|(time, line)| json!([time.to_string(), line.as_ref()])).collect()
-}
-
-fn push(client: &Client, labels: &Value, values: &Value) {
-    let body = json!({"streams": [{"stream": labels, "values": values}]}).to_string();
-    let reply = client.post("/loki/api/v1/push", &[("Content-Type", "application/json")], body.as_bytes()).unwrap();
-    assert_eq!(reply.status, 204, "{}", reply.text());
 }
 
 const RULES: &str = "/logmesh/v1/rules";

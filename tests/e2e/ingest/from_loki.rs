@@ -21,10 +21,10 @@ fn all_entries_arrive_within_the_limits_of_loki() {
     state.faults = [(3, 429), (6, 503), (7, 500), (12, 504)].into();
     drop(state);
 
-    let (code, said) = run(&mut import(&mesh, &loki.url(), "--since 3d --dry-run"));
+    let (code, said) = code_and_text(&mut import(&mesh, &loki.url(), "--since 3d --dry-run"));
     assert!(code == 0 && said.contains(&format!("Loki has {} entries", entries.len())), "{said}");
     assert_eq!(stored(&mesh, "default"), []);
-    let (code, said) = run(&mut import(&mesh, &loki.url(), "--since 3d"));
+    let (code, said) = code_and_text(&mut import(&mesh, &loki.url(), "--since 3d"));
     assert!(
         code == 0 && said.contains(&format!("Copied {} entries", entries.len())) && said.contains("agree"),
         "{said}"
@@ -35,7 +35,7 @@ fn all_entries_arrive_within_the_limits_of_loki() {
     // The range includes its start, but not its end.
     let (from, to) = (entries[1].nanos, entries.last().unwrap().nanos);
     let mut part = import(&mesh, &loki.url(), &format!("--from {from} --to {to} --tenant part"));
-    let (code, said) = run(part.args(["--query", r#"{app="web"} != "7""#]));
+    let (code, said) = code_and_text(part.args(["--query", r#"{app="web"} != "7""#]));
     let is_web = |entry: &Entry| entry.labels.get("app").is_some_and(|app| app == "web") && !entry.line.contains('7');
     let expected: Vec<Entry> =
         entries.into_iter().filter(|entry| is_web(entry) && (from..to).contains(&entry.nanos)).collect();
@@ -55,10 +55,10 @@ fn a_node_can_be_the_source() {
     admin(&source, "limits set query.range_max 10h --yes");
 
     let url = source.client(0).url("/loki/api/v1/push");
-    let (code, said) = run(&mut import(&mesh, &url, "--since 3d --loki-tenant old --tenant new"));
+    let (code, said) = code_and_text(&mut import(&mesh, &url, "--since 3d --loki-tenant old --tenant new"));
     assert!(code == 0 && said.contains("agree"), "{said}");
     assert_eq!(stored(&mesh, "new"), entries);
-    let (code, said) = run(&mut import(&source, &url, "--since 3d"));
+    let (code, said) = code_and_text(&mut import(&source, &url, "--since 3d"));
     assert!(code == 2 && said.contains("both the source and the target"), "{said}");
 }
 
@@ -77,16 +77,16 @@ fn a_killed_import_continues_and_counts_reveal_late_entries() {
     child.wait().unwrap();
     assert!((1..100).contains(&stored(&mesh, "default").len()));
 
-    let (code, said) = run(&mut command());
+    let (code, said) = code_and_text(&mut command());
     assert!(code == 0 && said.contains("Continuing") && said.contains("Copied 200 entries"), "{said}");
     assert!(loki.state().starts[8] > start);
     assert_eq!(stored(&mesh, "default"), entries);
 
     loki.state().late = vec![entry(start, "app=web", "late", "")];
-    let (code, said) = run(&mut command());
+    let (code, said) = code_and_text(&mut command());
     assert!(code == 1 && !said.contains("Continuing") && said.contains("Loki counts 201, and the mesh 200."), "{said}");
     let advice = said.lines().find(|line| line.starts_with("  --from")).unwrap().split('(').next().unwrap();
-    let (code, said) = run(&mut import(&mesh, &loki.url(), advice));
+    let (code, said) = code_and_text(&mut import(&mesh, &loki.url(), advice));
     assert!(code == 0 && said.contains("the mesh 201: the counts agree"), "{said}");
 }
 
@@ -115,14 +115,14 @@ fn tenants_and_credentials_reach_loki_and_stay_out_of_messages() {
     ] {
         loki.state().authorization = required;
         let (code, said) =
-            run(import(&mesh, &loki.url(), &format!("--since 2h {flags}")).envs(variables.iter().copied()));
+            code_and_text(import(&mesh, &loki.url(), &format!("--since 2h {flags}")).envs(variables.iter().copied()));
         assert!(code == expected.0 && said.contains(expected.1), "{flags}: {code} {said}");
         assert!(!said.contains("hunter2") && !said.contains("YW5u"), "{said}");
     }
     for tenant in ["a", "b"] {
         assert_eq!(stored(&mesh, tenant), loki.state().entries[tenant]);
     }
-    let (code, said) = run(&mut import(&mesh, &loki.url().replace("//", "//ann:hunter2@"), "--since 2h"));
+    let (code, said) = code_and_text(&mut import(&mesh, &loki.url().replace("//", "//ann:hunter2@"), "--since 2h"));
     assert!(code == 2 && said.contains("LOKI_PASSWORD") && !said.contains("hunter2"), "{said}");
 }
 
@@ -136,12 +136,12 @@ fn entries_that_the_mesh_would_lose_stop_the_import_with_a_remedy() {
     ];
     let loki = Loki::start(entries.clone());
     for (problem, count) in [("keeps logs for 30d", 0), ("limits.line_bytes_max is 1MiB", 1)] {
-        let (code, said) = run(&mut import(&mesh, &loki.url(), "--since 45d"));
+        let (code, said) = code_and_text(&mut import(&mesh, &loki.url(), "--since 45d"));
         assert!(code == 1 && said.contains(problem), "{said}");
         assert_eq!(stored(&mesh, "default"), entries[..count]);
         said.split('`').filter_map(|text| text.strip_prefix("logmesh ")).for_each(|remedy| admin(&mesh, remedy));
     }
-    let (code, said) = run(&mut import(&mesh, &loki.url(), "--since 45d"));
+    let (code, said) = code_and_text(&mut import(&mesh, &loki.url(), "--since 45d"));
     assert!(code == 0 && said.contains("Copied 2 entries"), "{said}");
     assert!(stored(&mesh, "default") == entries);
 
@@ -156,9 +156,10 @@ fn entries_that_the_mesh_would_lose_stop_the_import_with_a_remedy() {
         ("hidden", Some("1d"), "max_query_lookback", (0, "agree")),
     ] {
         loki.state().lookback = lookback;
-        let (code, said) = run(&mut import(&mesh, &loki.url(), &format!("--since 2d --tenant {tenant}")));
+        let (code, said) = code_and_text(&mut import(&mesh, &loki.url(), &format!("--since 2d --tenant {tenant}")));
         assert!(code == 1 && said.contains(problem) && stored(&mesh, tenant).is_empty(), "{said}");
-        let (code, said) = run(&mut import(&mesh, &loki.url(), &format!("--since 2d --tenant {tenant} --allow-loss")));
+        let (code, said) =
+            code_and_text(&mut import(&mesh, &loki.url(), &format!("--since 2d --tenant {tenant} --allow-loss")));
         assert!(code == exit && said.contains(result), "{said}");
     }
 }
@@ -171,7 +172,7 @@ fn entries_may_be_as_old_as_the_term_of_the_archive() {
     admin(&mesh, "retention set default --archive 1y --yes");
     let entries = vec![entry(now_nanos() as i64 - 40 * 24 * HOUR, "app=web", "old", "")];
     let loki = Loki::start(entries.clone());
-    let (code, said) = run(&mut import(&mesh, &loki.url(), "--since 45d"));
+    let (code, said) = code_and_text(&mut import(&mesh, &loki.url(), "--since 45d"));
     assert!(code == 0 && said.contains("agree"), "{said}");
     assert_eq!(stored(&mesh, "default"), entries);
 }
@@ -186,7 +187,7 @@ fn without_the_right_admin_a_dropped_entry_stops_the_import() {
     let loki = Loki::start(vec![entry(now_nanos() as i64 - HOUR, "app=web", "noise", "")]);
     for (rights, problem) in [("push,read", "a rule of the mesh drops"), ("push", "status 403")] {
         let mut command = import(&mesh, &loki.url(), &format!("--since 2h --ca {}", mesh.certificate().cert));
-        let (code, said) = run(command.env("LOGMESH_TOKEN", mesh.token(rights)));
+        let (code, said) = code_and_text(command.env("LOGMESH_TOKEN", mesh.token(rights)));
         assert!(code == 1 && said.contains(problem), "{said}");
     }
 }
@@ -225,7 +226,7 @@ fn import(mesh: &Mesh, url: &str, flags: &str) -> Command {
 }
 
 /// Returns the exit code and all output.
-fn run(command: &mut Command) -> (i32, String) {
+fn code_and_text(command: &mut Command) -> (i32, String) {
     let output = command.output().unwrap();
     (output.status.code().unwrap(), String::from_utf8([output.stderr, output.stdout].concat()).unwrap())
 }

@@ -21,18 +21,18 @@ fn entries_that_differ_only_in_metadata_are_in_every_answer() {
     let query = format!("{SHOP} | drop user");
     let (mut tail, mut received) =
         (Tail::open(&mesh.client(0), &[("query", &query)], &[]).unwrap(), Received::default());
-    push(&mesh.client(0), &time, LINE, &["a", "b", "a"]);
-    push(&mesh.client(0), &time, LINE, &["a", "b"]);
+    push_for_users(&mesh.client(0), &time, LINE, &["a", "b", "a"]);
+    push_for_users(&mesh.client(0), &time, LINE, &["a", "b"]);
     assert_eq!(mesh.client(1).json(&format!("/loki/api/v1/index/stats?query={SHOP_IN_URL}"))["entries"], 2);
     let patterns = mesh.client(1).json(&format!("/loki/api/v1/patterns?query={SHOP_IN_URL}"));
     assert_eq!(patterns["data"][0]["samples"][0][1], 2, "{patterns}");
     for (at, users) in [(1, ["b", "c"]), (0, ["b", "a"])] {
-        push(&mesh.client(at), &time, LINE, &users);
+        push_for_users(&mesh.client(at), &time, LINE, &users);
     }
     // Each node sends its entries in the order of their arrival.
     let later = now_nanos().to_string();
     for at in 0..2 {
-        push(&mesh.client(at), &later, &format!("end {at}"), &["z"]);
+        push_for_users(&mesh.client(at), &later, &format!("end {at}"), &["z"]);
     }
     tail.read_until(&mut received, SHORT_TIMEOUT, "the last lines", |received| received.lines.len() == 3);
     assert_eq!(received.lines[LINE], 3);
@@ -46,9 +46,9 @@ fn entries_that_differ_only_in_metadata_are_in_every_answer() {
 fn a_repeated_query_notices_the_first_retry_at_another_node() {
     let _turn = Weight::Light.turn();
     let (mesh, time) = (start(|_| ()), (now_nanos() - 60 * SECOND).to_string());
-    push(&mesh.client(0), &time, LINE, &["a", "b"]);
+    push_for_users(&mesh.client(0), &time, LINE, &["a", "b"]);
     assert_eq!([0; 3].map(|at| count(&mesh.client(at), SHOP)), [2; 3]);
-    push(&mesh.client(1), &time, LINE, &["b", "c"]);
+    push_for_users(&mesh.client(1), &time, LINE, &["b", "c"]);
     assert_eq!([0; 3].map(|at| count(&mesh.client(at), SHOP)), [3; 3]);
 }
 
@@ -126,14 +126,12 @@ fn plain_address(time: &str, line: &str) -> String {
     format!("{time}-{}", &blake3::hash(format!("app\0shop\0service_name\0shop\0{line}").as_bytes()).to_hex()[..8])
 }
 
-fn push(client: &Client, time: &str, line: &str, users: &[&str]) {
+fn push_for_users(client: &Client, time: &str, line: &str, users: &[&str]) {
     push_values(client, users.iter().map(|user| json!([time, line, { "user": user }])).collect());
 }
 
 fn push_values(client: &Client, values: Vec<Value>) {
-    let body = json!({ "streams": [{ "stream": { "app": "shop" }, "values": values }] }).to_string();
-    let reply = client.post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes()).unwrap();
-    assert_eq!(reply.status, 204, "{}", reply.text());
+    client.push(&json!({ "app": "shop" }), values);
 }
 
 /// Starts two nodes, of which the second detects no levels. `change` can modify its plan.

@@ -29,8 +29,8 @@ fn measure(lines: u64, kills: u32) {
     let (site, mut nodes) = Site::start();
     let mut senders: Vec<Sender> = (0..SENDERS.len()).map(|row| site.start_sender(row)).collect();
     wait_delivered(&nodes, &mut senders, "start");
-    let healthy = run(&mut nodes, &mut senders, lines, 0);
-    let killed = run(&mut nodes, &mut senders, lines, kills);
+    let healthy = send_and_kill(&mut nodes, &mut senders, lines, 0);
+    let killed = send_and_kill(&mut nodes, &mut senders, lines, kills);
     println!(
         "| protocol | sender | acknowledged | sent | found | lost | repeated | {kills} kills: found | lost | repeated |"
     );
@@ -44,7 +44,7 @@ fn measure(lines: u64, kills: u32) {
 
 /// Gives each sender `lines` while the nodes are killed at random moments. Checks the outcome, and returns the cells
 /// found, lost and repeated for each sender.
-fn run(nodes: &mut [Node; 2], senders: &mut [Sender], lines: u64, kills: u32) -> Vec<String> {
+fn send_and_kill(nodes: &mut [Node; 2], senders: &mut [Sender], lines: u64, kills: u32) -> Vec<String> {
     let phase = format!("kills={kills}");
     let moments = rand::seq::index::sample(&mut rand::rng(), lines as usize, kills as usize).into_vec();
     scope(|scope| {

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::harness::{Client, Mesh, Node, SHORT_TIMEOUT, Weight, binary, eventually, now_nanos, run_logmesh};
+use crate::harness::{Client, Mesh, Node, SHORT_TIMEOUT, Weight, binary, eventually, now_nanos};
 use crate::versions::upgrade::release_binary;
 
 #[test]
@@ -18,13 +18,13 @@ fn a_dry_run_shows_the_effect_of_each_harmful_change_and_changes_nothing() {
     for words in
         ["retention set short --keep 2h", "retention set long --keep 90d", "retention assign long --tenant shop"]
     {
-        run(node, words).unwrap();
+        node.client().try_run(words).unwrap();
     }
-    push(client, "default", json!({"app": "web"}), 0, &["GET /healthz", "GET /cart", "login password=hunter2"]);
-    push(client, "default", json!({"job": "cron", "level": "debug"}), 0, &["tick"]);
-    push(client, "default", json!({"app": "web"}), 50, &["old", "older"]);
-    push(client, "shop", json!({"app": "cart"}), 0, &["paid"; 120]);
-    push(client, "shop", json!({"app": "cart"}), 100, &["old"]);
+    push_lines(client, "default", json!({"app": "web"}), 0, &["GET /healthz", "GET /cart", "login password=hunter2"]);
+    push_lines(client, "default", json!({"job": "cron", "level": "debug"}), 0, &["tick"]);
+    push_lines(client, "default", json!({"app": "web"}), 50, &["old", "older"]);
+    push_lines(client, "shop", json!({"app": "cart"}), 0, &["paid"; 120]);
+    push_lines(client, "shop", json!({"app": "cart"}), 100, &["old"]);
     let before = client.json(HISTORY);
     for (words, said) in [
         (
@@ -63,7 +63,7 @@ fn a_dry_run_shows_the_effect_of_each_harmful_change_and_changes_nothing() {
         ("set mesh.retention 60d", "mesh.retention: 30d -> 60d\nnothing was changed"),
         ("undo", "class of tenant shop: long -> (none)\ntenant shop: 120 of 120"),
     ] {
-        let output = run(node, &format!("{words} --dry-run")).unwrap();
+        let output = node.client().try_run(&format!("{words} --dry-run")).unwrap();
         assert!(output.contains(said) && !output.contains("warning"), "{words}: {output}");
     }
     assert_eq!(client.json(HISTORY), before);
@@ -71,8 +71,8 @@ fn a_dry_run_shows_the_effect_of_each_harmful_change_and_changes_nothing() {
     assert_eq!(client.json("/logmesh/v1/settings")["mesh.copies"]["changed"], false);
 
     let lines: Vec<String> = (0..12_000).map(|at| format!("status={}", at % 4)).collect();
-    push(client, "busy", json!({"app": "a"}), 0, &lines);
-    let output = run(node, "rules add r --drop --regex status=0 --tenant busy --dry-run").unwrap();
+    push_lines(client, "busy", json!({"app": "a"}), 0, &lines);
+    let output = node.client().try_run("rules add r --drop --regex status=0 --tenant busy --dry-run").unwrap();
     assert!(output.contains("about 3,000 of 12,000") && output.contains("by the newest 10,000"), "{output}");
 }
 
@@ -111,7 +111,7 @@ fn a_harmful_change_asks_only_in_a_terminal() {
         let found = (said.contains("[y/N]"), changes(node).len() > before, output.status.success());
         assert_eq!(found, (asks, is_made, is_made), "{words}: {said}");
     }
-    let said = run(node, "set mesh.copies 1").unwrap();
+    let said = node.client().try_run("set mesh.copies 1").unwrap();
     assert!(said.contains("lost with one disk") && said.contains("mesh.copies is 1 now"), "{said}");
 }
 
@@ -139,30 +139,30 @@ fn any_node_undoes_the_changes_of_all_in_turn() {
     .enumerate()
     {
         states.push((agreed_state(&mesh), undo_says));
-        run(&mesh.nodes[at % 2], words).unwrap();
+        mesh.nodes[at % 2].client().try_run(words).unwrap();
     }
     agreed_state(&mesh);
     mesh.nodes[0].kill9();
     mesh.nodes[0].restart();
-    let history = run(&mesh.nodes[0], "history").unwrap();
+    let history = mesh.nodes[0].client().try_run("history").unwrap();
     assert!(history.contains("mesh.copies: 3 -> 1") && !history.contains("hunter2"), "{history}");
     for (at, (state, undo_says)) in states.into_iter().enumerate().rev() {
-        let said = run(&mesh.nodes[(at + 1) % 2], "undo").unwrap();
+        let said = mesh.nodes[(at + 1) % 2].client().try_run("undo").unwrap();
         assert!(said.contains(undo_says) && !said.contains("not in the history"), "{said}");
         assert_eq!(agreed_state(&mesh), state, "{said}");
     }
-    assert!(run(&mesh.nodes[0], "undo").unwrap_err().contains("no change to undo"));
+    assert!(mesh.nodes[0].client().try_run("undo").unwrap_err().contains("no change to undo"));
 
     // Settings travel slower than their records.
     let before = agreed_state(&mesh);
     for words in ["set copies 4", "set copies 5"] {
-        run(&mesh.nodes[0], words).unwrap();
+        mesh.nodes[0].client().try_run(words).unwrap();
     }
     for at in [1, 0] {
         eventually(SHORT_TIMEOUT, "the records arrive", || {
             (changes(&mesh.nodes[0]) == changes(&mesh.nodes[1])).then_some(())
         });
-        run(&mesh.nodes[at], "undo").unwrap();
+        mesh.nodes[at].client().try_run("undo").unwrap();
     }
     assert_eq!(agreed_state(&mesh), before);
 }
@@ -202,29 +202,26 @@ fn release_d5ca4a2_works_next_to_the_history() {
     // The releases have different default limits, so each node is compared with itself.
     let states = || [new, old].map(|node| state(&node.client()));
     let before = states();
-    run(new, "rules add passwords --redact --preset password").unwrap();
+    new.client().try_run("rules add passwords --redact --preset password").unwrap();
     eventually(SHORT_TIMEOUT, "the rule arrives", || {
-        run(old, "rules list").unwrap().contains("passwords").then_some(())
+        old.client().try_run("rules list").unwrap().contains("passwords").then_some(())
     });
-    push(&old.client(), "default", json!({"app": "a"}), 0, &[r#"{"password":"hunter2"}"#]);
-    let stored = run(new, "query {app=`a`}").unwrap();
+    push_lines(&old.client(), "default", json!({"app": "a"}), 0, &[r#"{"password":"hunter2"}"#]);
+    let stored = new.client().try_run("query {app=`a`}").unwrap();
     assert!(stored.contains("[redacted]") && !stored.contains("hunter2"), "{stored}");
-    assert!(run(old, "set copies 1 --dry-run").unwrap_err().contains("older release"));
-    run(new, "limits set burst 3s").unwrap();
-    eventually(SHORT_TIMEOUT, "the limit arrives", || run(old, "limits").unwrap().contains("3s").then_some(()));
-    assert!(run(old, "limits set burst 4s").unwrap().contains("older release"));
-    eventually(SHORT_TIMEOUT, "the limit returns", || run(new, "limits").unwrap().contains("4s").then_some(()));
-    let said = run(new, "undo").unwrap();
+    assert!(old.client().try_run("set copies 1 --dry-run").unwrap_err().contains("older release"));
+    new.client().try_run("limits set burst 3s").unwrap();
+    eventually(SHORT_TIMEOUT, "the limit arrives", || {
+        old.client().try_run("limits").unwrap().contains("3s").then_some(())
+    });
+    assert!(old.client().try_run("limits set burst 4s").unwrap().contains("older release"));
+    eventually(SHORT_TIMEOUT, "the limit returns", || {
+        new.client().try_run("limits").unwrap().contains("4s").then_some(())
+    });
+    let said = new.client().try_run("undo").unwrap();
     assert!(said.contains("has altered limits.burst") && said.contains("b runs an older release"), "{said}");
-    run(new, "undo").unwrap();
+    new.client().try_run("undo").unwrap();
     eventually(SHORT_TIMEOUT, "all is undone", || (states() == before).then_some(()));
-}
-
-/// Returns everything that a command prints, as an error if it fails.
-fn run(node: &Node, words: &str) -> Result<String, String> {
-    let line = format!("{words} --node {}", node.client().url(""));
-    let (status, output, errors) = run_logmesh(&line.split(' ').collect::<Vec<_>>());
-    if status.success() { Ok(output + &errors) } else { Err(output + &errors) }
 }
 
 fn changes(node: &Node) -> Vec<Value> {
@@ -253,12 +250,10 @@ fn agreed_state(mesh: &Mesh) -> Value {
     })
 }
 
-fn push(client: &Client, tenant: &str, labels: Value, hours_ago: u64, lines: &[impl AsRef<str>]) {
+fn push_lines(client: &Client, tenant: &str, labels: Value, hours_ago: u64, lines: &[impl AsRef<str>]) {
     let first = now_nanos() - hours_ago * 3_600_000_000_000;
     let values: Value = (first..).zip(lines).map(|(time, line)| json!([time.to_string(), line.as_ref()])).collect();
-    let body = json!({"streams": [{"stream": labels, "values": values}]}).to_string();
-    let headers = [("X-Scope-OrgID", tenant), ("Content-Type", "application/json")];
-    assert_eq!(client.post("/loki/api/v1/push", &headers, body.as_bytes()).unwrap().status, 204);
+    client.push_as(tenant, &labels, values);
 }
 
 const HISTORY: &str = "/logmesh/v1/history";

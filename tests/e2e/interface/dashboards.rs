@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
 use crate::access::tokens::create;
-use crate::harness::{Client, Mesh, Reply, SHORT_TIMEOUT, Weight, eventually, run_logmesh};
+use crate::harness::{Client, Mesh, Reply, SHORT_TIMEOUT, Weight, eventually};
 
 #[test]
 fn a_file_reaches_all_nodes_and_its_export_changes_nothing() {
@@ -28,8 +28,8 @@ fn a_file_reaches_all_nodes_and_its_export_changes_nothing() {
         json!([["top", 0, 0, 12, 8], ["number", 12, 0, 6, 4], ["chart", 12, 4, 12, 8], ["lines", 0, 12, 24, 10]])
     );
     assert_eq!(saved["dashboard"]["panels"][1]["title"], "404");
-    let yaml = run(&other, "dashboard export Shop").unwrap();
-    let json = run(&other, "dashboard show Shop --json").unwrap();
+    let yaml = other.try_run("dashboard export Shop").unwrap();
+    let json = other.try_run("dashboard show Shop --json").unwrap();
     let utf16 = Vec::from_iter("\u{feff}".encode_utf16().chain(yaml.encode_utf16()).flat_map(u16::to_le_bytes));
     for file in [SHOP.as_bytes(), yaml.as_bytes(), json.replace("  ", "\t").as_bytes(), &utf16] {
         assert!(apply(&other, file).unwrap().starts_with("Shop: unchanged"));
@@ -54,20 +54,20 @@ fn each_undo_goes_further_back_and_a_stale_change_is_refused() {
     assert!(stale.status == 409 && stale.text().contains("(renamed from a, added the panel New)"), "{}", stale.text());
     assert_eq!(save(&client, json!({ "dashboard": { "name": "b" }, "version": "" })).status, 409);
     assert_ne!(save(&client, json!({ "dashboard": { "name": "a" } })).json()["id"], first["id"]);
-    run(&client, "dashboard remove b").unwrap();
+    client.try_run("dashboard remove b").unwrap();
     assert_eq!(names(&client), ["a"]);
-    run(&client, "dashboard undo b").unwrap();
-    assert!(run(&client, "dashboard show b").unwrap().contains("title: New"));
-    assert!(run(&client, "dashboard undo b").unwrap_err().contains("another dashboard has this name"));
-    run(&client, "dashboard remove a --forever").unwrap();
-    assert!(run(&client, "dashboard undo a").unwrap_err().contains("there is no dashboard"));
-    run(&client, "dashboard undo b").unwrap();
-    assert!(run(&client, "dashboard undo a").unwrap_err().contains("no earlier version"));
+    client.try_run("dashboard undo b").unwrap();
+    assert!(client.try_run("dashboard show b").unwrap().contains("title: New"));
+    assert!(client.try_run("dashboard undo b").unwrap_err().contains("another dashboard has this name"));
+    client.try_run("dashboard remove a --forever").unwrap();
+    assert!(client.try_run("dashboard undo a").unwrap_err().contains("there is no dashboard"));
+    client.try_run("dashboard undo b").unwrap();
+    assert!(client.try_run("dashboard undo a").unwrap_err().contains("no earlier version"));
     let path = format!("{LIST}/{}/history", first["id"].as_str().unwrap());
-    run(&client, &format!("dashboard undo a --to {}", client.json(&path)[1]["version"].as_str().unwrap())).unwrap();
+    client.try_run(&format!("dashboard undo a --to {}", client.json(&path)[1]["version"].as_str().unwrap())).unwrap();
     assert_eq!(names(&client), ["b"]);
     (1..=20).for_each(|h| drop(save(&client, json!({ "dashboard": { "name": "b", "panels": [{ "h": h }] } }))));
-    let history = run(&client, "dashboard history b").unwrap();
+    let history = client.try_run("dashboard history b").unwrap();
     assert!(history.lines().count() == 21 && history.lines().nth(1).unwrap().contains("moved panels"), "{history}");
 }
 
@@ -86,8 +86,8 @@ fn readers_with_selectors_see_only_the_present_version_of_what_an_admin_shares()
     assert_eq!([&anna, &cart, &bank].map(|client| client.get(&path).unwrap().status), [200, 404, 404]);
     let undo = bank.post("/logmesh/v1/dashboard/undo", &[("x-scope-orgid", "default")], b"");
     assert_eq!(undo.unwrap().status, 403, "the tenant is checked before the parameters");
-    assert!(run(&anna, "dashboard share all").unwrap_err().contains("only an admin"));
-    assert!(run(&cart, "dashboard share own").unwrap_err().contains("only an admin"));
+    assert!(anna.try_run("dashboard share all").unwrap_err().contains("only an admin"));
+    assert!(cart.try_run("dashboard share own").unwrap_err().contains("only an admin"));
 
     save(&anna, json!({ "dashboard": { "name": "all", "panels": [{ "title": "secret" }] } }));
     save(&admin, json!({ "dashboard": { "name": "all", "shared": true } }));
@@ -102,11 +102,11 @@ fn readers_with_selectors_see_only_the_present_version_of_what_an_admin_shares()
     for client in [&anna, &cart] {
         assert_eq!(save(client, json!({ "dashboard": { "name": "all" }, "id": old["id"] })).status, 403);
         for words in ["dashboard remove all", "dashboard undo all"] {
-            assert!(run(client, words).unwrap_err().contains("only an admin"), "{words}");
+            assert!(client.try_run(words).unwrap_err().contains("only an admin"), "{words}");
         }
     }
-    run(&admin, "dashboard share all --stop").unwrap();
-    assert!(run(&anna, "dashboard undo all").unwrap_err().contains("only an admin"));
+    admin.try_run("dashboard share all --stop").unwrap();
+    assert!(anna.try_run("dashboard undo all").unwrap_err().contains("only an admin"));
     assert_eq!(names(&cart), ["own"]);
 }
 
@@ -118,13 +118,14 @@ fn a_backup_restores_dashboards_and_a_rewind_takes_later_changes_back() {
     let (old, new) = (&old.client(0), &new.client(0));
     apply(old, "name: Shop").unwrap();
     apply(old, SHOP).unwrap();
-    let state =
-        |client| ["dashboard show Shop", "dashboard history Shop", "dashboard list"].map(|it| run(client, it).unwrap());
+    let state = |client: &Client| {
+        ["dashboard show Shop", "dashboard history Shop", "dashboard list"].map(|it| client.try_run(it).unwrap())
+    };
     let before = state(old);
-    run(old, &format!("backup --to {backup}")).unwrap();
+    old.try_run(&format!("backup --to {backup}")).unwrap();
     apply(old, "name: Shop\n---\nname: Later").unwrap();
-    run(old, &format!("restore --from {backup} --rewind --yes")).unwrap();
-    run(new, &format!("restore --from {backup} --yes")).unwrap();
+    old.try_run(&format!("restore --from {backup} --rewind --yes")).unwrap();
+    new.try_run(&format!("restore --from {backup} --yes")).unwrap();
     assert_eq!([state(old), state(new)], [before.clone(), before]);
 }
 
@@ -176,15 +177,7 @@ fn apply(client: &Client, content: impl AsRef<[u8]>) -> Result<String, String> {
 fn with_file(client: &Client, words: &str, content: impl AsRef<[u8]>) -> Result<String, String> {
     let file = NamedTempFile::new().unwrap();
     fs::write(&file, content).unwrap();
-    run(client, &format!("{words} {}", file.path().display()))
-}
-
-/// Runs a command with the token of a client, and returns all that it prints.
-fn run(client: &Client, words: &str) -> Result<String, String> {
-    let url = client.url("");
-    let token = client.authorization().into_iter().flat_map(|header| ["--token", header.trim_start_matches("Bearer ")]);
-    let (status, output, log) = run_logmesh(&Vec::from_iter(words.split(' ').chain(["--node", &url]).chain(token)));
-    if status.success() { Ok(output + &log) } else { Err(output + &log) }
+    client.try_run(&format!("{words} {}", file.path().display()))
 }
 
 const LIST: &str = "/logmesh/v1/dashboards";

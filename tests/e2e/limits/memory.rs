@@ -31,7 +31,7 @@ fn limits_follow_the_budget_unless_they_are_set() {
 fn labels_that_dwarf_their_lines_are_refused() {
     let _turn = Weight::Light.turn();
     let node = &Mesh::start(1, BUDGET).nodes[0];
-    push(node, (0..4800).map(|number| format!("id={number:09}")));
+    push_lines(node, (0..4800).map(|number| format!("id={number:09}")));
     let lines = |filter: &str| format!("{APP} | logfmt {filter} | label_format long=`{{{{ repeat 100000 .id }}}}`");
     let groups = |filter| format!("sum by (long) (count_over_time({} [1h]))", lines(filter));
     let repeated = format!(r#"label_replace({}, "more", "{}", "long", "(.*)")"#, groups("| id < 1"), "$1".repeat(1000));
@@ -50,7 +50,7 @@ fn labels_that_dwarf_their_lines_are_refused() {
 fn an_answer_is_charged_before_it_is_written() {
     let _turn = Weight::Light.turn();
     let node = &Mesh::start(1, BUDGET).nodes[0];
-    push(node, (0..100).map(|number| format!("id={number}")));
+    push_lines(node, (0..100).map(|number| format!("id={number}")));
     // Each of a million points has 300 digits.
     let query = format!("sum by (id) (count_over_time({APP} | logfmt [1d])) * 1e300");
     let [start, end] = [0, 10_000].map(|seconds| (now_nanos() + seconds * 1_000_000_000).to_string());
@@ -62,7 +62,7 @@ fn an_answer_is_charged_before_it_is_written() {
 fn large_lines_have_fields_but_name_no_group() {
     let _turn = Weight::Heavy.turn();
     let node = &Mesh::start(1, BUDGET).nodes[0];
-    push(node, (0..70).map(|id| format!(r#"{{"id":{id},"class":1,"prompt":"{id}{}"}}"#, "x".repeat(500_000))));
+    push_lines(node, (0..70).map(|id| format!(r#"{{"id":{id},"class":1,"prompt":"{id}{}"}}"#, "x".repeat(500_000))));
     let question =
         [("id", "id"), ("predicted", "class"), ("by", "prompt"), ("each_group", "true"), ("min", "accuracy=0.5")];
     let question = [&question[..], &[("prediction", APP), ("outcome", APP), ("label", "class")]].concat();
@@ -84,7 +84,7 @@ fn large_lines_have_fields_but_name_no_group() {
 fn large_results_take_turns_when_memory_is_short() {
     let _turn = Weight::Heavy.turn();
     let node = &Mesh::start(1, &[("LOGMESH_QUERY_MEMORY_MAX", "48MiB")]).nodes[0];
-    push(node, (0..9).map(|number| format!("{number}........")));
+    push_lines(node, (0..9).map(|number| format!("{number}........")));
     let query = format!("{APP} | line_format `{{{{ repeat 100000 __line__ }}}}`");
     std::thread::scope(|scope| {
         for (client, query) in (0..16).map(|_| (node.client(), &query)) {
@@ -140,7 +140,7 @@ fn a_search_does_not_compile_the_selectors_of_other_saved_fields() {
 fn the_threads_that_serve_http_compile_no_query() {
     let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(2, BUDGET);
-    push(&mesh.nodes[1], ["a line".to_owned()].into_iter());
+    push_lines(&mesh.nodes[1], ["a line".to_owned()].into_iter());
     let threads = Vec::from_iter(mesh.nodes.iter().map(serving_threads));
     let user_seconds = |task: &PathBuf| {
         fs::read_to_string(task.join("stat")).unwrap().split(' ').nth(13).unwrap().parse::<f64>().unwrap() / 100.0
@@ -164,7 +164,10 @@ fn an_error_quotes_little_of_a_line() {
     // Each nested field repeats the name of its object.
     let fields = Value::from_iter((0..2000).map(|number| (format!("f{number}"), 1)));
     for length in [8000, 250_000] {
-        push(node, [json!({ "size": format!("long{length}"), "x".repeat(length): fields }).to_string()].into_iter());
+        push_lines(
+            node,
+            [json!({ "size": format!("long{length}"), "x".repeat(length): fields }).to_string()].into_iter(),
+        );
         let query = format!("sum_over_time({APP} |= `long{length}` | json | unwrap size [1h])");
         assert_refused(&cheaply(node, QUERY, &[("query", &query)]), "Use a label filter");
     }
@@ -238,7 +241,7 @@ fn assert_refused(reply: &Reply, advice: &str) {
     assert!(reply.status == 400 && text.len() <= 4096 && text.contains(advice), "{} {text:.500}", reply.status);
 }
 
-fn push(node: &Node, lines: impl Iterator<Item = String>) {
+fn push_lines(node: &Node, lines: impl Iterator<Item = String>) {
     let records = Vec::from_iter(lines.zip(now_nanos() - 1_000_000..).map(|(line, at)| Record { at, line }));
     Protocol::LokiProtobuf.push_well(&node.client(), "a", &records);
 }

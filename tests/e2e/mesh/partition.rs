@@ -20,7 +20,7 @@ fn both_sides_of_a_partition_work_and_converge_afterwards() {
     };
     let mesh = Mesh::start_in_namespaces(&namespaces, &[]);
     let before = records(1_000);
-    push(&mesh, 0..5, &before);
+    push_in_shares(&mesh, 0..5, &before);
     mesh.wait_converged(LONG_TIMEOUT);
 
     namespaces.cut(2);
@@ -59,7 +59,7 @@ fn cut_for(mesh: &Mesh, time: Duration) -> Vec<Vec<Record>> {
     while begun.elapsed() < time {
         for (side, written) in sides.iter_mut().enumerate() {
             let some = records(100);
-            push(mesh, SIDES[side].clone(), &some);
+            push_in_shares(mesh, SIDES[side].clone(), &some);
             written.extend(some);
         }
     }
@@ -69,7 +69,7 @@ fn cut_for(mesh: &Mesh, time: Duration) -> Vec<Vec<Record>> {
     sides
 }
 
-fn push(mesh: &Mesh, nodes: std::ops::Range<usize>, records: &[Record]) {
+fn push_in_shares(mesh: &Mesh, nodes: std::ops::Range<usize>, records: &[Record]) {
     let share = records.len().div_ceil(nodes.len());
     for (at, some) in nodes.zip(records.chunks(share)) {
         Protocol::LokiProtobuf.push_well(&mesh.client(at), "kept", some);

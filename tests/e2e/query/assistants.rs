@@ -60,11 +60,9 @@ fn call(client: &Client, tool: &str, arguments: &Value) -> String {
 }
 
 /// Stores lines with their times in the tenant `shop`.
-fn push(client: &Client, labels: &Value, lines: impl IntoIterator<Item = (u64, String)>) {
+fn push_to_shop(client: &Client, labels: &Value, lines: impl IntoIterator<Item = (u64, String)>) {
     let values: Value = lines.into_iter().map(|(time, line)| json!([time.to_string(), line])).collect();
-    let body = json!({ "streams": [{ "stream": labels, "values": values }] }).to_string();
-    let reply = client.post("/loki/api/v1/push", &[JSON, SHOP], body.as_bytes()).unwrap();
-    assert_eq!(reply.status, 204, "{}", reply.text());
+    client.push_as(SHOP.1, labels, values);
 }
 
 /// Saves a rule for the tenant `shop` that fires for each stream of a selector, and waits until it does.

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
+use crate::harness::{Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
 
 #[test]
 fn explore_and_drilldown_read_a_mesh_that_is_set_up_for_kubernetes() {
@@ -103,23 +103,17 @@ fn push_examples(mesh: &Mesh, now: u64) {
         let line = json!({ "level": level, "msg": format!("order {age} done by <none>"), "app": "cart", "http": { "took": "2s" } });
         json!([(now - age * SECOND).to_string(), line.to_string(), { "trace_id": format!("t{age}") }])
     };
-    push(&mesh.client(0), &json!({ "app": "shop", "env": "prod" }), &[order(30, "info"), order(1, "error")]);
-    push(&mesh.client(1), &json!({ "app": "shop", "env": "test" }), &[order(20, "info")]);
+    mesh.client(0).push(&json!({ "app": "shop", "env": "prod" }), &[order(30, "info"), order(1, "error")]);
+    mesh.client(1).push(&json!({ "app": "shop", "env": "test" }), &[order(20, "info")]);
     let mail = json!([(now - 10 * SECOND).to_string(), "level=debug size=3KB to=anna"]);
-    push(&mesh.client(0), &json!({ "app": "mail", "level": "info" }), &[mail]);
+    mesh.client(0).push(&json!({ "app": "mail", "level": "info" }), &[mail]);
     // The group 7 has the most lines.
     let id = |id: u64| {
         json!([(now - SECOND - id).to_string(), format!("id={id} group={}", if id < 20_400 { id % 1_200 } else { 7 })])
     };
-    push(&mesh.client(0), &json!({ "app": "ids" }), &(0..21_000).map(id).collect::<Vec<_>>());
+    mesh.client(0).push(&json!({ "app": "ids" }), (0..21_000).map(id).collect::<Vec<_>>());
     // The only line of its block. Its time has more digits than Grafana sends.
-    push(&mesh.client(0), &json!({ "app": "old", "rack": "r1" }), &[json!([(now - OLD + 456).to_string(), "alone"])]);
-}
-
-fn push(client: &Client, labels: &Value, values: &[Value]) {
-    let body = json!({ "streams": [{ "stream": labels, "values": values }] }).to_string();
-    let reply = client.post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes()).unwrap();
-    assert_eq!(reply.status, 204, "{}", reply.text());
+    mesh.client(0).push(&json!({ "app": "old", "rack": "r1" }), &[json!([(now - OLD + 456).to_string(), "alone"])]);
 }
 
 fn list(value: &Value) -> &[Value] {

@@ -24,7 +24,7 @@ const SHOP: Streams<'_> = &[
     (&[("app", "mail"), ("env", "prod")], &[(30, "1"), (20, "ä")]),
 ];
 
-fn push(client: &Client, tenant: &str, streams: Streams<'_>, now: u64) {
+fn push_by_age(client: &Client, tenant: &str, streams: Streams<'_>, now: u64) {
     let values = |records: &[(u64, &str)]| -> Vec<Value> {
         records.iter().map(|(age, line)| json!([(now - age * SECOND).to_string(), line])).collect()
     };
@@ -36,10 +36,7 @@ fn push(client: &Client, tenant: &str, streams: Streams<'_>, now: u64) {
             json!({ "stream": labels, "values": values(records) })
         })
         .collect();
-    let body = json!({ "streams": streams }).to_string();
-    let headers = [("content-type", "application/json"), ("x-scope-orgid", tenant)];
-    let reply = client.post("/loki/api/v1/push", &headers, body.as_bytes()).unwrap();
-    assert_eq!(reply.status, 204, "{}", reply.text());
+    client.push_streams(Some(tenant), streams);
 }
 
 /// Returns a mesh in which each node has received one stream of [`SHOP`], and the time to which the ages of the records
@@ -49,7 +46,7 @@ fn shop() -> (Mesh, u64) {
     // A whole second, so that timestamps in answers have no decimals.
     let now = now_nanos() / SECOND * SECOND;
     for (at, stream) in SHOP.iter().enumerate() {
-        push(&mesh.client(at), "default", std::slice::from_ref(stream), now);
+        push_by_age(&mesh.client(at), "default", std::slice::from_ref(stream), now);
     }
     (mesh, now)
 }
@@ -144,13 +141,13 @@ fn fields_and_labels_are_detected() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[]);
     let now = now_nanos();
-    push(
+    push_by_age(
         &mesh.client(0),
         "default",
         &[(&[("app", "x"), ("env", "a")], &[(9, r#"{"status":200,"http":{"took":"1.5s"}}"#)])],
         now,
     );
-    push(&mesh.client(1), "default", &[(&[("app", "x"), ("env", "b")], &[(8, "status=404 ok=true")])], now);
+    push_by_age(&mesh.client(1), "default", &[(&[("app", "x"), ("env", "b")], &[(8, "status=404 ok=true")])], now);
     let selector = [("query", r#"{app="x"}"#)];
     let labels = ask(&mesh, "/loki/api/v1/detected_labels", &selector);
     let label = |label: &str, cardinality: u64| json!({ "label": label, "cardinality": cardinality });
@@ -187,7 +184,7 @@ fn patterns_cover_all_nodes() {
             (0..20).map(|number| format!("user {user} bought item {number} for {} coins today", number * 7)).collect();
         let records: Vec<(u64, &str)> =
             lines.iter().enumerate().map(|(number, line)| (20 + number as u64, line.as_str())).collect();
-        push(&mesh.client(at), "default", &[(&[("app", "shop")], &records)], now);
+        push_by_age(&mesh.client(at), "default", &[(&[("app", "shop")], &records)], now);
     }
     let (start, end) = ((now - 100 * SECOND).to_string(), now.to_string());
     let params = [("query", r#"{app="shop"}"#), ("start", &start), ("end", &end), ("step", "10s")];
@@ -213,9 +210,9 @@ fn one_query_can_read_several_tenants() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")]);
     let now = now_nanos();
-    push(&mesh.client(0), "a", &[(&[("app", "x")], &[(10, "from a")])], now);
-    push(&mesh.client(1), "b", &[(&[("app", "x"), ("__tenant_id__", "mine")], &[(5, "from b")])], now);
-    push(&mesh.client(1), "c", &[(&[("app", "x")], &[(1, "from c")])], now);
+    push_by_age(&mesh.client(0), "a", &[(&[("app", "x")], &[(10, "from a")])], now);
+    push_by_age(&mesh.client(1), "b", &[(&[("app", "x"), ("__tenant_id__", "mine")], &[(5, "from b")])], now);
+    push_by_age(&mesh.client(1), "c", &[(&[("app", "x")], &[(1, "from c")])], now);
     let get = |tenants: &str, path: &str, params: &[(&str, &str)]| -> Reply {
         let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(params).finish();
         let headers = [("content-type", "application/x-www-form-urlencoded"), ("x-scope-orgid", tenants)];

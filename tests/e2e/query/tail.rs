@@ -16,7 +16,7 @@ fn a_tail_sends_recent_and_new_entries_once() {
     let mesh = Mesh::start(3, &[]);
     let before = records(6);
     for (at, record) in before.iter().enumerate() {
-        push(&mesh, at % 3, std::slice::from_ref(record));
+        push_followed(&mesh, at % 3, std::slice::from_ref(record));
     }
     let mut tail = Tail::open(&mesh.client(1), &[("query", QUERY), ("limit", "4")], &[]).unwrap();
     let mut received = Received::default();
@@ -26,7 +26,7 @@ fn a_tail_sends_recent_and_new_entries_once() {
 
     let after = records(60);
     for (at, few) in after.chunks(2).enumerate() {
-        push(&mesh, at % 3, few);
+        push_followed(&mesh, at % 3, few);
     }
     tail.read_until(&mut received, SHORT_TIMEOUT, "new entries", |received| received.times.len() >= 64);
     received.assert_exactly(lines(&before[2..]).chain(lines(&after)));
@@ -34,7 +34,7 @@ fn a_tail_sends_recent_and_new_entries_once() {
     push_other(&mesh);
     std::thread::sleep(Duration::from_millis(500));
     let last = records(1);
-    push(&mesh, 0, &last);
+    push_followed(&mesh, 0, &last);
     tail.read_until(&mut received, SHORT_TIMEOUT, "the last", |received| received.times.len() >= 65);
     received.assert_exactly(lines(&before[2..]).chain(lines(&after)).chain(lines(&last)));
 }
@@ -47,8 +47,8 @@ fn entries_within_the_delay_are_sorted_by_time() {
     let mut tail = Tail::open(&mesh.client(0), &params, &[]).unwrap();
     let all = records(40);
     // Push the newer half to one node first, and then the older half to the other node.
-    push(&mesh, 0, &all[20..]);
-    push(&mesh, 1, &all[..20]);
+    push_followed(&mesh, 0, &all[20..]);
+    push_followed(&mesh, 1, &all[..20]);
     let mut received = Received::default();
     tail.read_until(&mut received, SHORT_TIMEOUT, "all", |received| received.times.len() >= 40);
     assert!(received.times.is_sorted(), "{:?}", received.times);
@@ -65,7 +65,7 @@ fn a_tail_runs_the_whole_query_pipeline() {
     let at = now_nanos();
     let wanted = "keep level=warn n=1";
     for (nanos, line) in [(at, "level=warn n=0"), (at + 1, "keep level=info"), (at + 2, wanted)] {
-        push(&mesh, 1, &[Record { at: nanos, line: line.to_owned() }]);
+        push_followed(&mesh, 1, &[Record { at: nanos, line: line.to_owned() }]);
     }
     for (tail, labels) in [(&mut plain, "warn"), (&mut apart, "")] {
         let mut received = Received::default();
@@ -85,19 +85,19 @@ fn a_tail_follows_a_node_that_returns() {
     let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(3, &[]);
     let stored = records(3);
-    push(&mesh, 2, &stored);
+    push_followed(&mesh, 2, &stored);
     let mut tail = Tail::open(&mesh.client(0), &[("query", QUERY), ("limit", "1")], &[]).unwrap();
     let mut received = Received::default();
     tail.read_until(&mut received, SHORT_TIMEOUT, "the stored entry", |received| received.times.len() == 1);
     let first = records(1);
-    push(&mesh, 2, &first);
+    push_followed(&mesh, 2, &first);
     tail.read_until(&mut received, SHORT_TIMEOUT, "before the kill", |received| received.times.len() == 2);
     mesh.nodes[2].kill9();
     mesh.nodes[2].start();
     mesh.nodes[2].wait_ready();
     // The node stores this record before the tail is connected to it again, so the tail must fetch it with a query.
     let second = records(1);
-    push(&mesh, 2, &second);
+    push_followed(&mesh, 2, &second);
     tail.read_until(&mut received, LONG_TIMEOUT, "after the return", |received| received.times.len() >= 3);
     // The query must not return the two older entries that the limit has excluded.
     received.assert_exactly(lines(&stored[2..]).chain(lines(&first)).chain(lines(&second)));
@@ -110,7 +110,7 @@ fn a_tail_names_missing_nodes_until_they_return() {
     let mut mesh = Mesh::start(3, &[]);
     let mut tail = Tail::open(&mesh.client(0), &[("query", QUERY)], &[]).unwrap();
     let mut received = Received::default();
-    push(&mesh, 1, &records(1));
+    push_followed(&mesh, 1, &records(1));
     tail.read_until(&mut received, SHORT_TIMEOUT, "an entry", |received| received.times.len() == 1);
     assert!(received.frame["complete"] == true && received.frame["warnings"].is_null(), "{}", received.frame);
 
@@ -151,7 +151,7 @@ fn a_slow_tail_blocks_nobody_and_reports_dropped_entries() {
             .into_iter()
             .map(|record| Record { line: format!("{} {filling}", record.line), ..record })
             .collect();
-        push(&mesh, 1, &many);
+        push_followed(&mesh, 1, &many);
     }
     println!("80 MB pushed in {:?} while a tail did not read", begun.elapsed());
     let mut received = Received::default();
@@ -161,7 +161,7 @@ fn a_slow_tail_blocks_nobody_and_reports_dropped_entries() {
     println!("{} entries received, {dropped} dropped", received.times.len());
     // The tail continues.
     let last = records(1);
-    push(&mesh, 1, &last);
+    push_followed(&mesh, 1, &last);
     tail.read_until(&mut received, LONG_TIMEOUT, "the last", |received| received.lines.contains_key(&last[0].line));
 }
 
@@ -218,7 +218,7 @@ fn the_tail_command_explains_failures() {
     assert_eq!(status.code(), Some(2), "{log}");
 }
 
-fn push(mesh: &Mesh, at: usize, records: &[Record]) {
+fn push_followed(mesh: &Mesh, at: usize, records: &[Record]) {
     Protocol::LokiJson.push_well(&mesh.client(at), "followed", records);
 }
 

@@ -70,7 +70,7 @@ fn fields_of_mixed_formats_count_alike_in_columns_and_in_lines() {
     for kind in ["access", "application", "logfmt", "java", "systems"] {
         let (_, lines, _) = run_logmesh(&["generate", "--kind", kind, "--size", "60kB"]);
         let lines: Vec<Value> = lines.lines().map(|line| json!([line])).collect();
-        meshes.iter().for_each(|mesh| push(&mesh.client(0), "generated", &lines));
+        meshes.iter().for_each(|mesh| push_recent(&mesh.client(0), "generated", &lines));
     }
     let [plain, columns] = meshes;
     let columns = sealed(columns);
@@ -96,7 +96,7 @@ fn typed_text_does_not_escape_the_selector_of_a_token() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]);
     let admin = mesh.client(0);
-    push(&admin, "cart", &[json!(["open n=1"])]);
+    push_recent(&admin, "cart", &[json!(["open n=1"])]);
     let reader = admin.with_token(&create(&mesh.nodes[0], "--right read --selector {service_name=`cart`}"));
     let texts = [
         "open",
@@ -121,7 +121,7 @@ fn typed_text_does_not_escape_the_selector_of_a_token() {
         })
     };
     let before = answers(&reader);
-    push(&admin, "hidden", &[json!(["secret -x y at db:5432 pin=7"])]);
+    push_recent(&admin, "hidden", &[json!(["secret -x y at db:5432 pin=7"])]);
     assert_eq!(answers(&reader), before);
     let changed = answers(&admin).into_iter().zip(&before).filter(|(all, before)| all != *before).count();
     assert!(changed >= 9, "the hidden stream changes only {changed} answers for an admin");
@@ -139,7 +139,7 @@ fn filled(settings: &[(&str, &str)]) -> Mesh {
                 json!([text, pairs.unwrap_or_else(|| json!({}))])
             })
         });
-        push(&mesh.client(at % 2), service, &Vec::from_iter(lines));
+        push_recent(&mesh.client(at % 2), service, &Vec::from_iter(lines));
     }
     mesh
 }
@@ -155,7 +155,7 @@ fn sealed(mesh: Mesh) -> Mesh {
 }
 
 /// Pushes lines with consecutive times. Each is a list of its text and, optionally, its metadata.
-fn push(client: &Client, service: &str, lines: &[Value]) {
+fn push_recent(client: &Client, service: &str, lines: &[Value]) {
     let entry = |(line, time): (&Value, u64)| -> Value {
         [json!(time.to_string())].into_iter().chain(line.as_array().unwrap().iter().cloned()).collect()
     };
@@ -163,9 +163,7 @@ fn push(client: &Client, service: &str, lines: &[Value]) {
 }
 
 fn push_entries(client: &Client, service: &str, values: Vec<Value>) {
-    let body = json!({ "streams": [{ "stream": { "service_name": service }, "values": values }] }).to_string();
-    let reply = client.post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes()).unwrap();
-    assert_eq!(reply.status, 204, "{}", reply.text());
+    client.push(&json!({ "service_name": service }), values);
 }
 
 fn translate(client: &Client, typed: &str) -> String {
@@ -186,13 +184,6 @@ fn names(client: &Client, query: &str) -> BTreeSet<&'static str> {
     entries
         .map(|entry| LINES.iter().find(|line| plain(entry[1].as_str().unwrap()) == plain(line.2)).unwrap().0)
         .collect()
-}
-
-/// Runs a command that must succeed, and returns all that it prints.
-fn run(client: &Client, arguments: &[&str]) -> String {
-    let (status, output, log) = run_logmesh(&[arguments, &["--node", &client.url("")]].concat());
-    assert!(status.success(), "{arguments:?}: {log}");
-    output + &log
 }
 
 fn ask(client: &Client, path: &str, params: &[(&str, &str)]) -> Value {

@@ -29,11 +29,11 @@ fn five_nodes_under_load_come_back_as_three_despite_kills() {
     let [place, again] = ["backups", "again"].map(|name| directory.path().join(name));
     let mut old = Mesh::start(5, &[("LOGMESH_STORE_SEAL_BYTES", "64KiB")]);
     for words in ["retention set long --keep 90d", "retention assign long --tenant shop", "set mesh.copies 4"] {
-        run(&old.nodes[0], words).ok();
+        run_to_end(&old.nodes[0], words).ok();
     }
-    run(&old.nodes[0], "limits set bytes_per_second 70MiB").ok();
+    run_to_end(&old.nodes[0], "limits set bytes_per_second 70MiB").ok();
     (0..HOURS).for_each(|hour| push_hour(&old.client(hour as usize % 5), now, hour, 30));
-    (0..8).for_each(|round| push(&old.client(4), "default", "large", now - HOUR + round * 1000, 300));
+    (0..8).for_each(|round| push_requests(&old.client(4), "default", "large", now - HOUR + round * 1000, 300));
     delete(&old.client(1), "{app=\"web\"} |= \"id=1\"");
 
     let backup = format!("backup --to {} --json", place.display());
@@ -55,12 +55,12 @@ fn five_nodes_under_load_come_back_as_three_despite_kills() {
     delete(&old.client(2), "{app=\"web\"} |= \"id=2\"");
     let expected = answers(&old.client(3), now);
     assert!(!expected[0].contains("web id=1") && expected[0].contains("web id=3"));
-    let second = run(&old.nodes[3], &backup).json();
+    let second = run_to_end(&old.nodes[3], &backup).json();
     assert!(second["new_bytes"].as_u64().unwrap() * 2 < second["bytes"].as_u64().unwrap(), "{second}");
     drop(old);
 
     let mut new = Mesh::start(3, &[]);
-    assert!(run(&new.nodes[0], &backup).fails(2).contains("another mesh"));
+    assert!(run_to_end(&new.nodes[0], &backup).fails(2).contains("another mesh"));
     let restore = format!("restore --from {}", place.display());
     let earlier = format!("{restore} --backup {}", first["backup"].as_str().unwrap());
     let mut killed = start(logmesh(&new.nodes[0], &earlier));
@@ -72,14 +72,14 @@ fn five_nodes_under_load_come_back_as_three_despite_kills() {
     assert!(Ran::of(running).ok().contains("mesh.copies stays 3, because this mesh has fewer nodes"));
     assert!(count(&new.client(1), "default", "{app=\"load\"}") >= before);
     assert_eq!(count(&new.client(1), "default", "{app=\"web\"} |~ \"id=[12]\""), 0, "also those of the later backup");
-    run(&new.nodes[1], &restore).ok();
-    assert_eq!(run(&new.nodes[2], &format!("{restore} --json")).json()["new_objects"], 0);
+    run_to_end(&new.nodes[1], &restore).ok();
+    assert_eq!(run_to_end(&new.nodes[2], &format!("{restore} --json")).json()["new_objects"], 0);
     assert_eq!(answers(&new.client(0), now), expected);
-    assert!(run(&new.nodes[2], "limits").ok().contains("70MiB"));
-    assert!(run(&new.nodes[2], "retention list").ok().contains("long"));
+    assert!(run_to_end(&new.nodes[2], "limits").ok().contains("70MiB"));
+    assert!(run_to_end(&new.nodes[2], "retention list").ok().contains("long"));
 
     new.nodes[..2].iter_mut().for_each(Node::kill9);
-    let said = run(&new.nodes[2], &format!("backup --to {} --retry-for 1ms", again.display())).fails(4);
+    let said = run_to_end(&new.nodes[2], &format!("backup --to {} --retry-for 1ms", again.display())).fails(4);
     assert!(said.contains("INCOMPLETE") && said.contains("the backup is incomplete: node"), "{said}");
     assert!(batches(&again).is_superset(&batches(&place)), "one node has all batches, with their accepted times");
 }
@@ -140,7 +140,7 @@ fn start(mut command: Command) -> Child {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
-fn run(node: &Node, words: &str) -> Ran {
+fn run_to_end(node: &Node, words: &str) -> Ran {
     Ran::of(start(logmesh(node, words)))
 }
 
@@ -175,7 +175,7 @@ fn kill_and_restart(mesh: &mut Mesh, nodes: [usize; 2]) {
 
 fn load(client: &Client, now: u64, pushed: &AtomicU64, stops: &AtomicBool) {
     while !stops.load(Ordering::SeqCst) {
-        push(client, "default", "load", now - HOUR / 2 + pushed.load(Ordering::SeqCst), 1);
+        push_requests(client, "default", "load", now - HOUR / 2 + pushed.load(Ordering::SeqCst), 1);
         pushed.fetch_add(1, Ordering::SeqCst);
         std::thread::sleep(Duration::from_millis(30));
     }
@@ -184,20 +184,16 @@ fn load(client: &Client, now: u64, pushed: &AtomicU64, stops: &AtomicBool) {
 /// Pushes records of two tenants, `hour` hours before `now`.
 fn push_hour(client: &Client, now: u64, hour: u64, records: u64) {
     for tenant in ["default", "shop"] {
-        push(client, tenant, "web", now - hour * HOUR - 1_000_000, records);
+        push_requests(client, tenant, "web", now - hour * HOUR - 1_000_000, records);
     }
 }
 
-fn push(client: &Client, tenant: &str, app: &str, first: u64, records: u64) {
+fn push_requests(client: &Client, tenant: &str, app: &str, first: u64, records: u64) {
     let value = |at: u64| {
         let line = format!("{app} id={at} status={} took={}ms of {tenant} at {first}", 200 + at % 3, at * 7);
         json!([(first + at).to_string(), line, { "trace": format!("{:x}", first + at) }])
     };
-    let body =
-        json!({ "streams": [{ "stream": { "app": app }, "values": Value::from_iter((0..records).map(value)) }] });
-    let headers = [("content-type", "application/json"), ("x-scope-orgid", tenant)];
-    let reply = client.post("/loki/api/v1/push", &headers, body.to_string().as_bytes()).unwrap();
-    assert_eq!(reply.status, 204, "{}", reply.text());
+    client.push_as(tenant, &json!({ "app": app }), Value::from_iter((0..records).map(value)));
 }
 
 fn delete(client: &Client, query: &str) {

@@ -96,7 +96,7 @@ fn a_file_is_uploaded_whole_or_in_parts() {
     let _turn = Weight::Light.turn();
     let (s3, file) = (S3::start(), tempfile::NamedTempFile::new().unwrap());
     let bucket = open(&s3.location(""), &s3.access());
-    // The large file takes too long for `make test`.
+    // The large file takes too long for `make test-all`.
     for (length, puts) in [(1_000, 1)].into_iter().chain(is_seaweedfs().then_some((81 << 20, 3))) {
         let mut bytes = vec![0; length];
         blake3::Hasher::new().finalize_xof().fill(&mut bytes);

@@ -17,7 +17,7 @@ fn a_deletion_applies_on_all_nodes() {
     let mesh = Mesh::start(3, &[]);
     let all = numbered(30);
     for (at, few) in all.chunks(10).enumerate() {
-        push(&mesh.client(at), few);
+        push_secrets(&mesh.client(at), few);
     }
     Protocol::LokiJson.push_well(&mesh.client(0), "kept", &records(3));
     let reply = delete(&mesh.client(0), "{app=\"secret\"} |= \"even\"", &[]);
@@ -47,7 +47,7 @@ fn a_deletion_applies_on_all_nodes() {
     }
     // Later records are not affected, so the stream reappears.
     let later = [Record { at: now_nanos(), line: "later".to_owned() }];
-    push(&mesh.client(2), &later);
+    push_secrets(&mesh.client(2), &later);
     for at in 0..3 {
         assert_eq!(find_all(&mesh.client(at), QUERY).lines.len(), 1, "node {at}");
         assert_eq!(values(&mesh.client(at)), ["kept", "secret"], "node {at}");
@@ -59,7 +59,7 @@ fn a_deletion_is_stored_in_a_form_that_older_nodes_apply() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
-    push(&client, &numbered(4));
+    push_secrets(&client, &numbered(4));
     let reply = delete(&client, r#"{app="secret"} | label_format a=`{{ __timestamp__.Add 1 }}` | a="""#, &[]);
     assert!(reply.status == 400 && reply.text().contains("calculate with times"), "{}", reply.text());
     assert_eq!(delete(&client, r#"{app="secret"} |= "even" OR "OR" | LOGFMT | JSON="" AND OR="""#, &[]).status, 204);
@@ -74,7 +74,7 @@ fn the_command_says_that_a_node_is_away() {
     let mut mesh = Mesh::start(2, &[]);
     let url = mesh.client(0).url("");
     let delete = |query, flag| run_logmesh(&["delete", query, flag, "--node", &url]).1;
-    push(&mesh.client(0), &numbered(4));
+    push_secrets(&mesh.client(0), &numbered(4));
     assert!(delete(QUERY, "--dry-run").starts_with("4 entries"));
     let said = delete("{app=\"secret\"} |= \"even\"", "--yes");
     assert!(said.contains("deleted on all nodes"), "{said}");
@@ -91,9 +91,9 @@ fn a_deletion_covers_records_that_arrive_later() {
     let mut tail = Tail::open(&mesh.client(0), &[("query", QUERY)], &[]).unwrap();
     assert_eq!(delete(&mesh.client(0), QUERY, &[]).status, 204);
     // These records are one to two minutes old, so the deletion covers them.
-    push(&mesh.client(1), &records(5));
+    push_secrets(&mesh.client(1), &records(5));
     let shown = [Record { at: now_nanos(), line: "after".to_owned() }];
-    push(&mesh.client(1), &shown);
+    push_secrets(&mesh.client(1), &shown);
     let mut received = Received::default();
     tail.read_until(&mut received, SHORT_TIMEOUT, "a record outside the deletion", |received| {
         !received.times.is_empty()
@@ -108,7 +108,7 @@ fn a_deletion_covers_records_that_arrive_later() {
 fn a_deletion_survives_kills_and_reaches_absent_nodes() {
     let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(3, &[]);
-    push(&mesh.client(2), &records(20));
+    push_secrets(&mesh.client(2), &records(20));
     mesh.nodes[2].kill9();
     eventually(SHORT_TIMEOUT, "the node counts as away", || {
         let members = mesh.client(0).json("/logmesh/v1/members");
@@ -135,7 +135,7 @@ fn a_deletion_survives_kills_and_reaches_absent_nodes() {
 fn only_the_tenant_can_cancel_its_deletion() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[]);
-    push(&mesh.client(0), &records(4));
+    push_secrets(&mesh.client(0), &records(4));
     assert_eq!(delete(&mesh.client(0), QUERY, &[]).status, 204);
     let listed = mesh.client(1).json("/loki/api/v1/delete");
     let id = listed[0]["request_id"].as_str().unwrap().to_owned();
@@ -180,7 +180,7 @@ fn invalid_delete_requests_get_a_helpful_message() {
     assert_eq!(client.json("/loki/api/v1/delete"), Value::Array(Vec::new()));
 }
 
-fn push(client: &Client, records: &[Record]) {
+fn push_secrets(client: &Client, records: &[Record]) {
     Protocol::LokiJson.push_well(client, "secret", records);
 }
 

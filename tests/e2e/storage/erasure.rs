@@ -27,7 +27,7 @@ fn a_secret_leaves_every_file_although_a_node_is_away_and_is_killed_while_it_era
     let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(3, &[("LOGMESH_HTTP_AUTH", "tokens"), ("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")]);
     let client = mesh.client(0);
-    (0..2 * HOURS).for_each(|at| push(&mesh.client(at as usize % 2), at / 2));
+    (0..2 * HOURS).for_each(|at| push_logins(&mesh.client(at as usize % 2), at / 2));
     wait_sealed(&mesh.client(2));
     // From now on, node c leaves its own records unsealed.
     mesh.nodes[2].plan.settings.push(("LOGMESH_STORE_SEAL_AFTER_QUIET".to_owned(), "1h".to_owned()));
@@ -37,7 +37,7 @@ fn a_secret_leaves_every_file_although_a_node_is_away_and_is_killed_while_it_era
     fire_alerts(&client);
     let is_saved = || forms(&mesh.nodes[2].plan.data).contains(&Form::Setting).then_some(());
     eventually(SHORT_TIMEOUT, "node c has saved the alert", is_saved);
-    (0..2).for_each(|_| push(&mesh.client(2), HOURS + 1));
+    (0..2).for_each(|_| push_logins(&mesh.client(2), HOURS + 1));
     mesh.nodes[2].kill9();
     assert!(forms(&mesh.nodes[2].plan.data).contains(&Form::LoggedBatch));
     pack_and_quarantine(&mesh.nodes[2].plan.data);
@@ -83,7 +83,7 @@ fn only_an_admin_erases_early_and_late_records_are_erased_after_a_restart() {
     let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]);
     let (client, token, file) = (mesh.client(0), mesh.token("read,delete"), tempfile::NamedTempFile::new().unwrap());
-    push(&client, 1);
+    push_logins(&client, 1);
     fs::write(file.path(), secret_query() + "\n").unwrap();
     let request = format!("--query-file {} --since 1d --secret --yes --token {token}", file.path().display());
     let node = &mesh.nodes[0];
@@ -103,14 +103,14 @@ fn only_an_admin_erases_early_and_late_records_are_erased_after_a_restart() {
 
     mesh.nodes[0].kill9();
     mesh.nodes[0].restart();
-    push(&client, 2);
+    push_logins(&client, 2);
     assert_eq!(count(&client, "{app=\"shop\"}"), 2, "the late record is hidden");
     eventually(SHORT_TIMEOUT, "the late record is erased", || forms(mesh.directory()).is_empty().then_some(()));
     assert_eq!(client.json("/loki/api/v1/delete").as_array().map(Vec::len), Some(1));
 }
 
 /// Pushes a record that has the marker in its line, its labels and its metadata, and one without it.
-fn push(client: &Client, hours_ago: u64) {
+fn push_logins(client: &Client, hours_ago: u64) {
     let at = (now_nanos() - hours_ago * HOUR_NANOS).to_string();
     let stream = |user: &str| {
         let values = json!([[at, format!("login failed user={user} at={at}"), { "typed": user }]]);

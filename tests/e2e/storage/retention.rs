@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_nanos, run_logmesh};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_nanos};
 
 #[test]
 fn a_budget_deletes_only_the_oldest_hours_of_its_class() {
@@ -29,21 +29,21 @@ fn check_budget(nodes: usize) {
     retention(&a, r#"assign noisy --selector {app="noisy"}"#).unwrap();
     wait_assignments(&b, 2);
     wait_assignments(&c, 2);
-    assert_eq!(push(&b, 100).status, 204);
+    assert_eq!(push_noisy_and_quiet(&b, 100).status, 204);
     mesh.wait_converged(LONG_TIMEOUT);
     assert_eq!(counts(&c, 200), (json!({ "noisy": "100", "quiet": "1" }), false));
     let place = mesh.directory().join("backup");
-    run(&a, &format!("backup --to {}", place.display())).unwrap();
+    a.output_of(&format!("backup --to {}", place.display())).unwrap();
 
     if nodes > 1 {
         mesh.nodes[nodes - 1].kill9();
     }
-    assert_eq!(push(&b, 50).status, 204);
+    assert_eq!(push_noisy_and_quiet(&b, 50).status, 204);
     let evicted = (json!({ "noisy": "100", "quiet": "2" }), true);
     eventually(LONG_TIMEOUT, "the oldest hour is evicted", || (counts(&a, 200) == evicted).then_some(()));
     assert!(!counts(&a, 60).1, "later hours need no warning");
     assert!(a.metric("logmesh_retention_evicted_before_seconds") > Some(0.0));
-    let late = push(&b, 110);
+    let late = push_noisy_and_quiet(&b, 110);
     assert!(late.status == 400 && late.text().contains("disk budget of the class noisy"), "{}", late.text());
 
     // The returning node still has the evicted hour and the removed assignment.
@@ -58,7 +58,7 @@ fn check_budget(nodes: usize) {
 
     retention(&a, "set noisy --budget 1GiB").unwrap();
     assert!(counts(&a, 200).1, "a larger budget brings nothing back");
-    run(&a, &format!("restore --from {} --rewind --yes", place.display())).unwrap();
+    a.output_of(&format!("restore --from {} --rewind --yes", place.display())).unwrap();
     assert_eq!(counts(&c, 200), (json!({ "noisy": "200", "quiet": "3" }), false));
 }
 
@@ -67,10 +67,10 @@ fn changes_survive_a_kill_and_mistakes_delete_nothing() {
     let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[("LOGMESH_RETENTION", "1d")]);
     let client = mesh.client(0);
-    assert_eq!(push(&client, 100).status, 400);
+    assert_eq!(push_noisy_and_quiet(&client, 100).status, 400);
     retention(&client, "set long --keep 30d").unwrap();
     retention(&client, "assign long --tenant default").unwrap();
-    assert_eq!(push(&client, 100).status, 204);
+    assert_eq!(push_noisy_and_quiet(&client, 100).status, 204);
     for (mistake, said) in [
         ("set lung --budget 1GiB", "add --keep"),
         ("set long --budget 50", "at least 1MiB"),
@@ -93,15 +93,7 @@ fn changes_survive_a_kill_and_mistakes_delete_nothing() {
 }
 
 fn retention(client: &Client, words: &str) -> Result<String, String> {
-    run(client, &format!("retention {words}"))
-}
-
-fn run(client: &Client, words: &str) -> Result<String, String> {
-    let url = client.url("");
-    let arguments: Vec<&str> = words.split(' ').chain(["--node", &url]).collect();
-    let (status, out, error) = run_logmesh(&arguments);
-    println!("$ logmesh {words}\n{out}{error}");
-    if status.success() { Ok(out) } else { Err(error) }
+    client.output_of(&format!("retention {words}"))
 }
 
 fn wait_assignments(client: &Client, count: usize) {
@@ -112,14 +104,13 @@ fn wait_assignments(client: &Client, count: usize) {
 }
 
 /// Pushes one quiet line, and noisy lines that take about 700 kB on disk.
-fn push(client: &Client, hours_ago: u64) -> Reply {
+fn push_noisy_and_quiet(client: &Client, hours_ago: u64) -> Reply {
     let at = (now_nanos() - hours_ago * 3_600_000_000_000).to_string();
     let line = || (0..400).map(|_| format!("{:032x}", rand::random::<u128>())).collect::<String>();
     let noisy: Vec<Value> = (0..100).map(|_| json!([at, line()])).collect();
     let streams = [("noisy", noisy), ("quiet", vec![json!([at, "quiet"])])];
     let streams = streams.map(|(app, values)| json!({ "stream": { "app": app }, "values": values }));
-    let body = json!({ "streams": streams }).to_string();
-    client.post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes()).unwrap()
+    client.try_push(None, &json!(streams))
 }
 
 fn query(client: &Client, hours: u64) -> Reply {

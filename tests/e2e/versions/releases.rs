@@ -1,6 +1,6 @@
 //! What a release stored still opens, and programs written against it still work.
 //!
-//! Each directory in `releases/` was recorded from the binary of one release, and never changes:
+//! Each directory in `tests/releases/` was recorded from the binary of one release, and never changes:
 //!
 //! - `data.tar.gz`: a data directory, and an archive, a backup and a forwarder with unsent records if the release has them.
 //!   Its keys and tokens protect nothing else.

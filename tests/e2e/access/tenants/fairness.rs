@@ -15,7 +15,7 @@ use crate::harness::{Client, Mesh, Node, Weight, now_nanos};
 #[ignore = "needs a quiet machine for 20 seconds; run it with make soak-tenants"]
 fn a_quiet_tenant_keeps_its_pushes() {
     let (_alone, mesh, body) = (Weight::Alone.turn(), Mesh::start(1, &[]), body(0));
-    compare(&mesh.nodes[0], ("records_per_second", RECORDS), &|client, tenant| push(client, tenant, &body));
+    compare(&mesh.nodes[0], ("records_per_second", RECORDS), &|client, tenant| push_is_accepted(client, tenant, &body));
 }
 
 #[test]
@@ -23,7 +23,7 @@ fn a_quiet_tenant_keeps_its_pushes() {
 fn a_quiet_tenant_keeps_its_queries() {
     let (_alone, mesh) = (Weight::Alone.turn(), Mesh::start(1, &[]));
     for body in (0..20).map(body) {
-        assert!(["quiet", "loud"].iter().all(|tenant| push(&mesh.client(0), tenant, &body)));
+        assert!(["quiet", "loud"].iter().all(|tenant| push_is_accepted(&mesh.client(0), tenant, &body)));
     }
     let form = r#"query=sum by (status) (count_over_time({app="web"} | logfmt [1h]))"#;
     let query = |client: &Client, tenant: &str| read(client, tenant, "query", form).status == 200;
@@ -39,7 +39,8 @@ fn limits_and_rules_refuse_nothing_at_full_speed() {
     for (name, commands) in [("no limits and rules", &[][..]), ("rates", &limits), ("three presets", &rules)] {
         let mesh = Mesh::start(1, &[]);
         commands.iter().for_each(|line| drop(command(&mesh.nodes[0], &line.split(' ').collect::<Vec<_>>())));
-        let load = load(&mesh.nodes[0], "a", (8, f64::INFINITY), &|client, tenant| push(client, tenant, &body));
+        let load =
+            load(&mesh.nodes[0], "a", (8, f64::INFINITY), &|client, tenant| push_is_accepted(client, tenant, &body));
         println!("{name}: {:.0} records/s", load.served * RECORDS as f64);
         assert_eq!(load.served, load.sent);
     }
@@ -119,7 +120,7 @@ fn body(batch: u64) -> Vec<u8> {
     json!({"streams": [{"stream": {"app": "web"}, "values": values.collect::<Vec<_>>()}]}).to_string().into_bytes()
 }
 
-fn push(client: &Client, tenant: &str, body: &[u8]) -> bool {
+fn push_is_accepted(client: &Client, tenant: &str, body: &[u8]) -> bool {
     let headers = [("X-Scope-OrgID", tenant), ("Content-Type", "application/json")];
     client.post("/loki/api/v1/push", &headers, body).expect("an answer").status == 204
 }

@@ -71,7 +71,7 @@ fn hidden_streams_change_no_answer() {
     };
     let [all_before, before] = clients.each_ref().map(answers);
     for at in 0..2 {
-        push(
+        push_repeated(
             &mesh.client(at),
             json!({ "app": "a", "team": "hidden", "secret": at.to_string() }),
             sample.time,
@@ -195,7 +195,7 @@ struct Sample {
 impl Sample {
     fn push(mesh: &Mesh) -> Self {
         let (time, client) = (now_nanos() - 2 * MINUTE, mesh.client(0));
-        push(&client, json!({ "app": "a", "team": "cart" }), time, "n=1");
+        push_repeated(&client, json!({ "app": "a", "team": "cart" }), time, "n=1");
         let form = format!("query={{team=`cart`}}&time={time}");
         let found = client.post("/logmesh/v1/addresses", &[SHOP], form.as_bytes()).expect("an answer").json();
         Self { time, address: found["lines"][0]["address"].as_str().expect("the line has an address").to_owned() }
@@ -219,11 +219,9 @@ impl Sample {
     }
 }
 
-fn push(client: &Client, labels: Value, time: u64, line: &str) {
+fn push_repeated(client: &Client, labels: Value, time: u64, line: &str) {
     let values: Value = (0..40).map(|at| json!([(time + at).to_string(), line])).collect();
-    let body = json!({ "streams": [{ "stream": labels, "values": values }] }).to_string();
-    let reply = client.post("/loki/api/v1/push", &[SHOP, ("content-type", "application/json")], body.as_bytes());
-    assert_eq!(reply.expect("an answer").status, 204);
+    client.push_as(SHOP.1, &labels, values);
 }
 
 /// Returns the path and the right of all routes.

@@ -54,7 +54,7 @@ impl Bench {
         std::thread::scope(|threads| {
             for pod in 0..PODS {
                 let (client, write) = (&client, &write);
-                threads.spawn(move || push(client, lines, pod, write));
+                threads.spawn(move || push_batches(client, lines, pod, write));
             }
         });
         wait_sealed(&client);
@@ -104,7 +104,7 @@ pub(super) fn mix(number: u64) -> u64 {
 }
 
 /// Sends the lines of a pod.
-fn push(client: &Client, lines: u64, pod: u64, write: impl Fn(&mut String, u64) -> std::fmt::Result) {
+fn push_batches(client: &Client, lines: u64, pod: u64, write: impl Fn(&mut String, u64) -> std::fmt::Result) {
     for batch in (pod * BATCH_LINES..lines).step_by((PODS * BATCH_LINES) as usize) {
         let mut body = format!(r#"{{"streams":[{{"stream":{{"app":"shop","pod":"p{pod}"}},"values":["#);
         (batch..lines.min(batch + BATCH_LINES)).for_each(|line| write(&mut body, line).unwrap());

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use super::{Export, HOUR, SEALS_SOON, delete, evaluate, hour, push_values, repository, wait_sealed};
+use super::{Export, HOUR, SEALS_SOON, delete, evaluate, hour, repository, wait_sealed};
 use crate::harness::{Client, Mesh, Weight, installed};
 
 #[test]
@@ -163,7 +163,7 @@ fn push_requests(client: &Client, numbers: std::ops::Range<u64>) {
             json!([(hour(2) + number / 3 - HOUR * u64::from(number < 100)).to_string(), line.to_string(), metadata])
         };
         let values = Vec::from_iter(numbers.clone().filter(|number| number % 3 % 2 == pod).map(value));
-        push_values(client, "default", &json!({"service_name": "web", "pod": format!("p{pod}")}), &values);
+        client.push_as("default", &json!({"service_name": "web", "pod": format!("p{pod}")}), &values);
     }
 }
 
@@ -180,7 +180,7 @@ fn push_samples(client: &Client) {
             let text = sample["text"].as_str().unwrap().replace('␛', "\x1b");
             let lines = (0..10).flat_map(|_| text.lines());
             let values = Vec::from_iter((hour(2)..).zip(lines).map(|(at, line)| json!([at.to_string(), line])));
-            push_values(client, "007", &json!({"service_name": sample["name"]}), &values);
+            client.push_as("007", &json!({"service_name": sample["name"]}), &values);
         }
     }
 }

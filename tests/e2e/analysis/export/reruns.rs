@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::json;
 
-use super::{Export, QUERY, SEALS_SOON, delete, hour, push, push_values, wait_sealed};
+use super::{Export, QUERY, SEALS_SOON, delete, hour, push_lines, wait_sealed};
 use crate::harness::{LONG_TIMEOUT, Mesh, Weight, binary, eventually, now_nanos, run_logmesh};
 
 #[test]
@@ -15,7 +15,7 @@ fn only_hours_with_late_records_or_deletions_are_written_again() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[SEALS_SOON]);
     let (client, export) = (mesh.client(0), Export::new(&mesh, "out", QUERY));
-    push(
+    push_lines(
         &client,
         "web",
         &[(hour(4), "a=1"), (hour(4) + 9, "a=2"), (hour(3), "secret"), (hour(3) + 1, "a=3"), (hour(2), "a=4")],
@@ -35,8 +35,8 @@ fn only_hours_with_late_records_or_deletions_are_written_again() {
     assert_eq!(changed(&[]), [true, false, false], "a longer range extends the first hour");
     assert_eq!(changed(&["--from", &(hour(4) + 20).to_string()]), [false; 3], "a shorter range removes nothing");
 
-    push(&client, "other", &[(hour(3) + 2, "not selected")]);
-    push(&client, "web", &[(hour(4), "a=1"), (hour(2) + 1, "a=late b=1")]);
+    push_lines(&client, "other", &[(hour(3) + 2, "not selected")]);
+    push_lines(&client, "web", &[(hour(4), "a=1"), (hour(2) + 1, "a=late b=1")]);
     wait_sealed(&client);
     assert_eq!(changed(&[]), [false, false, true], "sealing, other streams and repeated entries change nothing");
     let (first, late) = (&export.rows()[0], &export.rows()[5]);
@@ -63,12 +63,12 @@ fn an_entry_has_its_first_accepted_time_and_a_missing_node_is_reported() {
     let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[("LOGMESH_COPIES", "1"), SEALS_SOON]);
     // A new store notes accepted times once it knows that all members can read them.
-    push(&mesh.client(0), "other", &[(hour(2), "first")]);
-    push(&mesh.client(1), "other", &[(hour(2), "first")]);
+    push_lines(&mesh.client(0), "other", &[(hour(2), "first")]);
+    push_lines(&mesh.client(1), "other", &[(hour(2), "first")]);
     (0..2).for_each(|at| wait_sealed(&mesh.client(at)));
     let (export, mut times) = (Export::new(&mesh, "out", QUERY), vec![now_nanos()]);
     for (node, entries) in [(1, [(3, "c"), (0, "a")]), (0, [(0, "a"), (1, "b")]), (1, [(1, "b"), (2, "late")])] {
-        push(&mesh.client(node), "web", &entries.map(|(at, line)| (hour(2) + at, line)));
+        push_lines(&mesh.client(node), "web", &entries.map(|(at, line)| (hour(2) + at, line)));
         times.push(now_nanos());
     }
     (0..2).for_each(|at| wait_sealed(&mesh.client(at)));
@@ -97,7 +97,7 @@ fn an_entry_has_its_first_accepted_time_and_a_missing_node_is_reported() {
 
     mesh.nodes[1].kill9();
     mesh.wait_member(0, "b", "away");
-    push(&mesh.client(0), "web", &[(hour(2) + 4, "later")]);
+    push_lines(&mesh.client(0), "web", &[(hour(2) + 4, "later")]);
     export.run(4, &[]);
     assert_eq!(export.bodies().len(), 4, "the files are not replaced by ones that lack the records of a node");
 }
@@ -107,14 +107,14 @@ fn records_that_the_nodes_no_longer_have_stay() {
     let _turn = Weight::Light.turn();
     let (mesh, later) = (Mesh::start(1, &[]), Mesh::start(1, &[]));
     let export = Export::new(&mesh, "out", QUERY);
-    push(&mesh.client(0), "web", &[(hour(3), "old"), (hour(2), "older")]);
+    push_lines(&mesh.client(0), "web", &[(hour(3), "old"), (hour(2), "older")]);
     export.run(0, &[]);
     let export = Export { node: later.client(0).url(""), ..export };
-    push(&later.client(0), "other", &[(hour(2), "not selected")]);
-    push(&later.client(0), "web", &[(hour(1), "new")]);
+    push_lines(&later.client(0), "other", &[(hour(2), "not selected")]);
+    push_lines(&later.client(0), "web", &[(hour(1), "new")]);
     export.run(0, &[]);
     assert_eq!(export.bodies(), ["old", "older", "new"]);
-    push(&later.client(0), "web", &[(hour(2), "late")]);
+    push_lines(&later.client(0), "web", &[(hour(2), "late")]);
     assert!(export.run(4, &[]).contains("remove the files"));
     assert_eq!(export.bodies(), ["old", "older", "new"]);
     fs::remove_file(&export.files()[1]).unwrap();
@@ -131,14 +131,14 @@ fn an_hour_that_moves_to_the_archive_stays_the_same() {
     let (client, from) = (mesh.client(0), ["--from", &hour(200).to_string()]);
     let (before, after) = (Export::new(&mesh, "before", QUERY), Export::new(&mesh, "after", QUERY));
     assert!(run_logmesh(&["retention", "set", "default", "--archive", "1y", "--node", &before.node]).0.success());
-    push(&client, "web", &[(hour(100), "a=1"), (hour(100) + 1, "a=2"), (hour(50), "a=3")]);
+    push_lines(&client, "web", &[(hour(100), "a=1"), (hour(100) + 1, "a=2"), (hour(50), "a=3")]);
     before.run(0, &from);
     eventually(LONG_TIMEOUT, "the node drops both hours", || {
         (client.metric("logmesh_archive_offloaded_segments_total") >= Some(2.0)).then_some(())
     });
     after.run(0, &from);
     assert!(after.rows().len() == 3 && after.rows() == before.rows(), "{:?}", after.rows());
-    push(&client, "web", &[(hour(100), "a=1"), (hour(50) + 1, "a=4")]);
+    push_lines(&client, "web", &[(hour(100), "a=1"), (hour(50) + 1, "a=4")]);
     assert!(before.run(0, &from).contains("written: 1, unchanged: 1"));
     assert_eq!(before.bodies(), ["a=1", "a=2", "a=3", "a=4"]);
     fs::rename(&location, directory.path().join("unmounted")).unwrap();
@@ -151,10 +151,10 @@ fn an_hour_beyond_the_memory_at_one_timestamp_is_whole_after_a_kill() {
     let (mesh, count) = (Mesh::start(1, &[SEALS_SOON]), 3_000);
     let client = mesh.client(0);
     let values = Vec::from_iter((0..count).map(|number| json!([hour(2).to_string(), format!("n={number}")])));
-    push(&client, "web", &[(hour(3), "n=0")]);
-    push_values(&client, "default", &json!({"app": "web"}), &values[..2_000]);
+    push_lines(&client, "web", &[(hour(3), "n=0")]);
+    client.push_as("default", &json!({"app": "web"}), &values[..2_000]);
     wait_sealed(&client);
-    push_values(&client, "default", &json!({"app": "web"}), &values[1_000..]);
+    client.push_as("default", &json!({"app": "web"}), &values[1_000..]);
     // Each block becomes several pages, and the hour several runs of the sort.
     let query = r#"{app="web"} | logfmt | line_format `{{repeat 200 "0123456789012345678901234567890123456789012345678901234567890123456789012345678901234567890123456789"}}`"#;
     let export = Export { format: "parquet", ..Export::new(&mesh, "web-logs", query) };

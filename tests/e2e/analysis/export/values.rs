@@ -11,7 +11,7 @@ use proptest::test_runner::TestRunner;
 use serde_json::{Value, json};
 
 use super::engines::DUCKDB;
-use super::{Export, QUERY, hour, push, push_values};
+use super::{Export, QUERY, hour, push_lines};
 use crate::harness::{Mesh, Weight};
 
 /// The keys of a line with their values, as JSON has them.
@@ -39,7 +39,7 @@ fn a_named_column_has_the_values_of_its_own_key() {
         r#"{"user_id":7,"user":{"id":8},"\u6570\u91cf":9,"clicked":false}"#,
         "价格=10 user-id=11 user_id=12",
     ];
-    push(&mesh.client(0), "web", &Vec::from_iter((hour(1)..).zip(lines)));
+    push_lines(&mesh.client(0), "web", &Vec::from_iter((hour(1)..).zip(lines)));
     let formatted = format!("{QUERY} | fields | line_format `x`");
     for (query, field, column, expected) in [
         (QUERY, "user_id", "user_id", json!([2, 7, 12])),
@@ -64,7 +64,7 @@ fn a_column_in_another_script_has_the_metadata_with_its_key() {
     let mesh = Mesh::start(1, &[]);
     let entries = [("a", json!({ "Сумма": "1" })), ("Сумма=2", json!({})), ("Сумма=4", json!({ "Сумма": "3" }))];
     let values = (hour(1)..).zip(entries).map(|(at, (line, metadata))| json!([at.to_string(), line, metadata]));
-    push_values(&mesh.client(0), "default", &json!({ "app": "web" }), &Vec::from_iter(values));
+    mesh.client(0).push_as("default", &json!({ "app": "web" }), Vec::from_iter(values));
     let export = Export::new(&mesh, "sums", QUERY);
     export.run(0, &["--field", "Сумма"]);
     assert_eq!(Value::from_iter(export.rows().iter().map(|row| row["Сумма"].clone())), json!([1, 2, 3]));
@@ -95,7 +95,7 @@ fn check(mesh: &Mesh, app: &str, lines: &[Line]) {
     let member = |(key, value): &(&str, String)| format!("\"{key}\":{value}");
     let texts = lines.iter().map(|line| format!("{{{}}}", Vec::from_iter(line.iter().map(member)).join(",")));
     let texts = Vec::from_iter(texts);
-    push(&mesh.client(0), app, &Vec::from_iter((hour(1)..).zip(texts.iter().map(String::as_str))));
+    push_lines(&mesh.client(0), app, &Vec::from_iter((hour(1)..).zip(texts.iter().map(String::as_str))));
     let exports = [("parquet", "web-logs"), ("jsonl", "jsonl"), ("csv", "csv")].map(|(format, name)| {
         let export =
             Export { format, ..Export::new(mesh, &format!("{app}/{name}"), &format!("{{app=`{app}`}} | json")) };

@@ -19,7 +19,7 @@ use crate::harness::{
 
 const APP: &str = r#"{app="shop"}"#;
 
-fn push(node: &Node, count: usize) -> Vec<Record> {
+fn push_new_records(node: &Node, count: usize) -> Vec<Record> {
     let sent = records(count);
     assert_eq!(Protocol::LokiJson.push_well(&node.client(), "shop", &sent), 1);
     sent
@@ -49,7 +49,7 @@ fn the_status_counts_each_acknowledged_push_at_once() {
     wait_delivery(&web, "it has enrolled", |delivery| delivery["member"].is_string());
     mesh.nodes[0].kill9();
     for pushes in 1..=5 {
-        push(&web, 1);
+        push_new_records(&web, 1);
         let delivery = wait_delivery(&web, "it has counted", |delivery| delivery["is_outdated"] == false);
         assert_eq!(delivery["unconfirmed_batches"], pushes);
     }
@@ -64,7 +64,7 @@ fn the_status_says_if_a_slow_disk_delays_its_count() {
     // The job stands still while it saves which batches are confirmed.
     disk.fail(&["sync 4000 /"]);
     eventually(LONG_TIMEOUT, "the count is outdated", || {
-        push(&web, 1);
+        push_new_records(&web, 1);
         (0..10).any(|_| web.client().json("/logmesh/v1/status")["forwarding"]["is_outdated"] == true).then_some(())
     });
     disk.fail(&[]);
@@ -77,7 +77,7 @@ fn a_forwarder_enrols_over_tls_and_delivers_under_its_name() {
     let mesh = Mesh::start_secure(|_| ());
     let key = create_key(&mesh, &json!({ "labels": { "env": "prod" } }));
     let mut web = start_forwarder(forwarder_plan(&mesh, "web", &key));
-    let mut sent = push(&web, 100);
+    let mut sent = push_new_records(&web, 100);
     assert_arrive_once(&mesh.client(0), r#"{app="shop", host="web", env="prod"}"#, &sent);
     assert_eq!(wait_confirmed(&web)["problems"], json!([]));
 
@@ -92,7 +92,7 @@ fn a_forwarder_enrols_over_tls_and_delivers_under_its_name() {
         assert!(reply.status == 409 && reply.text().contains("is a forwarder"), "{path}: {}", reply.text());
     }
 
-    sent.extend(push(&web, 100));
+    sent.extend(push_new_records(&web, 100));
     assert!(web.terminate().success());
     assert_eq!((count(&mesh.client(0), APP), &host(&mesh, "web")["state"]), (200, &json!("stopped")));
     web.restart();
@@ -114,7 +114,7 @@ fn a_forwarder_that_starts_offline_collects_and_sends_its_backlog_later() {
     fs::write(&log, String::from_iter((0..500).map(|number| format!("line {number}\n")))).unwrap();
     let mut web = collecting(forwarder_plan(&mesh, "web", &key), &log).start();
     web.wait_ready();
-    let mut sent = push(&web, 300);
+    let mut sent = push_new_records(&web, 300);
     let old = |hours: u64| Record { at: now_nanos() - hours * 3_600_000_000_000, line: format!("{hours} hours old") };
     sent.extend([old(2), old(3)]);
     Protocol::LokiJson.push_well(&web.client(), "shop", &sent[300..]);
@@ -141,13 +141,13 @@ fn lost_answers_and_kills_repeat_no_line() {
     let mut web = start_forwarder(plan.set("LOGMESH_FORWARD_TO", &proxy.url).set("LOGMESH_FORWARD_DISCOVER", "false"));
     let mut sent = Vec::new();
     for round in 0..4 {
-        sent.extend(push(&web, 200));
+        sent.extend(push_new_records(&web, 200));
         let killed = if round % 2 == 0 { &mut web } else { &mut mesh.nodes[0] };
         killed.kill9();
         killed.restart();
     }
     proxy.lose_one_in(1);
-    sent.extend(push(&web, 200));
+    sent.extend(push_new_records(&web, 200));
     wait_problem(&web, "no member has taken");
     proxy.lose_one_in(0);
     wait_confirmed(&web);
@@ -278,7 +278,7 @@ fn a_newer_key_brings_the_replaced_certificate_of_a_member() {
     mesh.nodes[0].kill9();
     mesh.nodes[0].plan.tls = Some(crate::harness::Certificate::generate(&mesh.directory().join("replaced")));
     mesh.nodes[0].restart();
-    let sent = push(&web, 10);
+    let sent = push_new_records(&web, 10);
     wait_problem(&web, "put a newer enrolment key");
     fs::write(mesh.directory().join("web.key"), create_key(&mesh, &json!({}))).unwrap();
     assert_arrive_once(&mesh.client(0), &format!("{{forwarder_id={id}}}"), &sent);
@@ -318,7 +318,7 @@ fn a_revoked_forwarder_keeps_its_records_until_it_has_a_new_key() {
     let mesh = members(1);
     let web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
     assert_eq!(mesh.client(0).post("/logmesh/v1/hosts/revoke?host=web", &[], b"").unwrap().status, 200);
-    let sent = push(&web, 50);
+    let sent = push_new_records(&web, 50);
     wait_problem(&web, "put a new enrolment key");
     assert_eq!(count(&mesh.client(0), APP), 0);
     fs::write(mesh.directory().join("web.key"), create_key(&mesh, &json!({}))).unwrap();
@@ -332,7 +332,7 @@ fn refused_records_are_counted_and_block_nothing() {
     let web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
     let old = Record { at: now_nanos() - 72 * 3_600_000_000_000, line: "too old for the mesh".to_owned() };
     Protocol::LokiJson.push_well(&web.client(), "shop", &[old]);
-    assert_arrive_once(&mesh.client(0), APP, &push(&web, 50));
+    assert_arrive_once(&mesh.client(0), APP, &push_new_records(&web, 50));
     assert_eq!(wait_problem(&web, "refused 1 records for good")["refused_records"], 1);
     wait_confirmed(&web);
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::harness::{
     ApiServer, Condition, LONG_TIMEOUT, Mesh, Node, Protocol, Record, SHORT_TIMEOUT, Weight, eventually, find_all,
-    records, run_logmesh, wait_event,
+    records, wait_event,
 };
 
 #[test]
@@ -15,23 +15,23 @@ fn a_pod_that_has_left_keeps_running_after_a_restart_and_joins_on_request() {
     let (_turn, api, pushed) = (Weight::Light.turn(), ApiServer::start(), records(20));
     let mut mesh = start_pods(&api, 2, &[("LOGMESH_COPIES", "1")]);
     Protocol::LokiJson.push_well(&mesh.client(1), "kept", &pushed[..10]);
-    assert!(!run(&mesh.nodes[1], &["leave", "--undo"]).0);
-    assert!(run(&mesh.nodes[1], &["leave", "--wait"]).0);
+    assert!(!success_and_output(&mesh.nodes[1], &["leave", "--undo"]).0);
+    assert!(success_and_output(&mesh.nodes[1], &["leave", "--wait"]).0);
     mesh.nodes[1].terminate();
     mesh.nodes[1].restart();
     wait_problem(&mesh.nodes[1], "logmesh leave --undo");
     Protocol::LokiJson.push_well(&mesh.client(1), "kept", &pushed[10..]);
     wait_complete(&mesh.nodes[1], &pushed);
-    assert!(run(&mesh.nodes[0], &["limits", "set", "records_per_second", "4321"]).0);
+    assert!(success_and_output(&mesh.nodes[0], &["limits", "set", "records_per_second", "4321"]).0);
     eventually(SHORT_TIMEOUT, "policies arrive", || {
-        run(&mesh.nodes[1], &["limits", "show"]).1.contains("4321").then_some(())
+        success_and_output(&mesh.nodes[1], &["limits", "show"]).1.contains("4321").then_some(())
     });
     mesh.nodes[1].kill9();
     mesh.wait_member(0, "s-1", "departed");
     wait_complete(&mesh.nodes[0], &pushed);
 
     mesh.nodes[1].restart();
-    assert!(run(&mesh.nodes[1], &["leave", "--undo"]).0);
+    assert!(success_and_output(&mesh.nodes[1], &["leave", "--undo"]).0);
     mesh.wait_member(0, "s-1", "live");
     mesh.wait_met();
     wait_complete(&mesh.nodes[1], &pushed);
@@ -179,7 +179,9 @@ fn deleted_and_replaced_hosts_are_forgotten_but_not_during_an_outage() {
     api.set_condition(Condition::Serving);
     wait_event(&mesh.client(0), "forgotten", "its host was deleted");
     wait_complete(&mesh.nodes[0], &pushed);
-    eventually(LONG_TIMEOUT, "no problems", || run(&mesh.nodes[0], &["status", "--check"]).0.then_some(()));
+    eventually(LONG_TIMEOUT, "no problems", || {
+        success_and_output(&mesh.nodes[0], &["status", "--check"]).0.then_some(())
+    });
 }
 
 #[test]
@@ -211,14 +213,15 @@ fn scale(api: &ApiServer, replicas: u64) {
 }
 
 /// Runs a command for a node. Returns whether it has succeeded, and its output.
-fn run(node: &Node, arguments: &[&str]) -> (bool, String) {
-    let (status, shown, _) = run_logmesh(&[arguments, &["--node", &node.client().url("")]].concat());
-    (status.success(), shown)
+fn success_and_output(node: &Node, arguments: &[&str]) -> (bool, String) {
+    let (code, shown, _) = node.client().run_with_streams(arguments);
+    (code == Some(0), shown)
 }
 
 fn wait_problem(node: &Node, text: &str) {
     eventually(LONG_TIMEOUT, text, || {
-        Some(run(node, &["status", "--check"])).filter(|(is_fine, shown)| !is_fine && shown.contains(text))
+        Some(success_and_output(node, &["status", "--check"]))
+            .filter(|(is_fine, shown)| !is_fine && shown.contains(text))
     });
 }
 

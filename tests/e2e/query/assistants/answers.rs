@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use regex::Regex;
 use serde_json::json;
 
-use super::{SECOND, SELECTING, SHOP, call, fire, push, recently, try_call};
+use super::{SECOND, SELECTING, SHOP, call, fire, push_to_shop, recently, try_call};
 use crate::harness::{Mesh, SHORT_TIMEOUT, Weight, eventually};
 
 #[test]
@@ -17,7 +17,7 @@ fn answers_fit_their_budget_and_lead_to_all_lines() {
         // Three lines share each time, so pages end within a nanosecond.
         let lines =
             (0..40).map(|at| (start + at * SECOND, format!("line-{pod}-{at} {} end", "x".repeat(at as usize * 50))));
-        push(&client, &json!({ "cluster": "europe", "pod": format!("pod-{pod}") }), lines);
+        push_to_shop(&client, &json!({ "cluster": "europe", "pod": format!("pod-{pod}") }), lines);
     }
     let [name, next] = [r"line-\d-\d+", r"continue with start=(\S+) end=([^\s,]+)"].map(|it| Regex::new(it).unwrap());
     for order in ["newest", "oldest"] {
@@ -53,8 +53,8 @@ fn aggregates_are_exact() {
     let (client, start) = (mesh.client(0), recently());
     let line = |at: u64| json!({ "http": { "status": 200 + at % 4 / 3 }, "名前": "a", "user": at % 7, "took": format!("{at}s") });
     // The last line lies at the end of the range, and so outside it.
-    push(&client, &json!({ "app": "a" }), (0..=100).map(|at| (start + at * SECOND, line(at).to_string())));
-    push(&client, &json!({ "app": "b" }), [(start, "{\"broken".to_owned())]);
+    push_to_shop(&client, &json!({ "app": "a" }), (0..=100).map(|at| (start + at * SECOND, line(at).to_string())));
+    push_to_shop(&client, &json!({ "app": "b" }), [(start, "{\"broken".to_owned())]);
     let saved = client.post("/logmesh/v1/field", &[SHOP], b"name=part&selector={app=`b`}&expression=(?P<part>ok.)");
     assert_eq!(saved.unwrap().status, 200);
     assert!(call(&client, "fields", &json!({})).contains("have them:\n  \"part\" "));
@@ -85,7 +85,7 @@ fn a_field_that_only_one_query_extracts_is_no_difference() {
     let mesh = Mesh::start(1, &[]);
     let (client, start) = (mesh.client(0), recently());
     let line = |status| format!(r#"10.0.0.1 - - [01/Jan/2026:00:00:00 +0000] "GET / HTTP/1.1" {status} 5 "-" "-""#);
-    push(&client, &json!({ "app": "a" }), (0..200).map(|at| (start + at, line(200 + at % 2 * 204))));
+    push_to_shop(&client, &json!({ "app": "a" }), (0..200).map(|at| (start + at, line(200 + at % 2 * 204))));
     for (query, baseline) in [
         ("status:404", ""),
         ("{app=`a`} |= ` 404 `", "status:200"),
@@ -102,7 +102,7 @@ fn empty_results_and_bad_arguments_say_why() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
-    push(&client, &json!({ "app": "billing" }), [(recently(), "level=info msg=timeouts".to_owned())]);
+    push_to_shop(&client, &json!({ "app": "billing" }), [(recently(), "level=info msg=timeouts".to_owned())]);
     let cases = [
         (json!({ "query": "timeout" }), "1 lines for \"*timeout*\""),
         (json!({ "query": "stauts:500" }), "no line has the field stauts"),
@@ -152,9 +152,9 @@ fn logs_cannot_pose_as_the_structure_of_an_answer() {
     for (host, text) in [("1", line), ("2", format!("{forged}{}{forged}", "\"".repeat(2000)))] {
         let labels =
             json!({ "service_name": forged.replace('\n', ""), "EVIL": format!("{forged}{host}"), "host": host });
-        push(&client, &labels, (0..20).map(|at| (start + at, text.clone())));
+        push_to_shop(&client, &labels, (0..20).map(|at| (start + at, text.clone())));
     }
-    push(&client, &json!({ "host": "3" }), (0..20).map(|at| (start + at, "calm".to_owned())));
+    push_to_shop(&client, &json!({ "host": "3" }), (0..20).map(|at| (start + at, "calm".to_owned())));
     fire(&client, "{host=`1`}");
     let string = Regex::new(r#""(?:[^"\\\n]|\\.)*""#).unwrap();
     for (tool, arguments) in [
@@ -182,7 +182,7 @@ fn answers_are_incomplete_while_a_node_is_away() {
     let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);
     let (client, time) = (mesh.client(0), recently());
-    push(&mesh.client(1), &json!({ "app": "a" }), [(time, "a line".to_owned())]);
+    push_to_shop(&mesh.client(1), &json!({ "app": "a" }), [(time, "a line".to_owned())]);
     eventually(SHORT_TIMEOUT, "a whole answer", || {
         call(&client, "search", &json!({})).contains("complete: yes").then_some(())
     });

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{ACCEPT, JSON, PATH, SECOND, SELECTING, SHOP, TOKENS, call, fire, push, recently, try_call};
+use super::{ACCEPT, JSON, PATH, SECOND, SELECTING, SHOP, TOKENS, call, fire, push_to_shop, recently, try_call};
 use crate::access::tokens::create;
 use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually, run_logmesh};
 
@@ -13,14 +13,14 @@ fn a_token_with_a_selector_learns_nothing_of_other_streams() {
     let mesh = Mesh::start(1, TOKENS);
     let (admin, time) = (mesh.client(0), recently());
     let lines = |line: &'static str| (0..20).map(move |at| (time + at, line.to_owned()));
-    push(&admin, &json!({ "app": "a", "team": "cart" }), lines("n=1"));
+    push_to_shop(&admin, &json!({ "app": "a", "team": "cart" }), lines("n=1"));
     let [all, limited] = ["", " --selector {team=`cart`}"]
         .map(|flag| admin.with_token(&create(&mesh.nodes[0], &format!("--right read --tenant shop{flag}"))));
     let calls = calls(time);
     let answers = |client: &Client| Vec::from_iter(calls.iter().map(|(tool, it)| try_call(client, tool, it)));
     let [all_before, before] = [&all, &limited].map(answers);
-    push(&admin, &json!({ "app": "a", "team": "hidden", "secret": "s" }), lines("level=error pin=7 n=9"));
-    push(&admin, &json!({ "app": "b", "team": "hidden" }), [(time - 3600 * SECOND, "earlier".to_owned())]);
+    push_to_shop(&admin, &json!({ "app": "a", "team": "hidden", "secret": "s" }), lines("level=error pin=7 n=9"));
+    push_to_shop(&admin, &json!({ "app": "b", "team": "hidden" }), [(time - 3600 * SECOND, "earlier".to_owned())]);
     fire(&admin, "{team=`hidden`}");
     let saved = admin.post("/logmesh/v1/field", &[SHOP], b"name=code&selector={team=`hidden`}&expression=(?P<code>7)");
     assert_eq!(saved.unwrap().status, 200);

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::cluster::Grafana;
-use super::{HOUR, MILLISECOND, OLD, SECOND, assert_sums, entries, list, push, sums};
+use super::{HOUR, MILLISECOND, OLD, SECOND, assert_sums, entries, list, sums};
 use crate::harness::{Mesh, Received, SHORT_TIMEOUT, now_nanos};
 
 pub(super) fn replay(mesh: &Mesh, grafana: &Grafana, now: u64) {
@@ -15,7 +15,7 @@ pub(super) fn replay(mesh: &Mesh, grafana: &Grafana, now: u64) {
     draw_charts(grafana, now);
     show_context(grafana, now);
     let (mut tail, mut received) = (grafana.tail(r#"{app="live"}"#), Received::default());
-    push(&mesh.client(0), &json!({ "app": "live" }), &[json!([now_nanos().to_string(), "a new line"])]);
+    mesh.client(0).push(&json!({ "app": "live" }), &[json!([now_nanos().to_string(), "a new line"])]);
     tail.read_until(&mut received, SHORT_TIMEOUT, "the line arrives", |received| !received.lines.is_empty());
     received.assert_exactly(["a new line"]);
 }

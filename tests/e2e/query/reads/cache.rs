@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{SECOND, push};
+use super::{SECOND, push_by_age};
 use crate::access::tokens::create;
 use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
 use crate::storage::damage::wait_sealed;
@@ -21,8 +21,10 @@ fn a_refresh_reads_only_what_is_new_and_counts_each_entry_once() {
     assert!(mesh.client(1).metric("logmesh_query_cache_reused_seconds_total") > Some(11.0 * 3_600.0));
 
     // A late record, and an old one again, on its own node and on the other.
-    push(&mesh.client(1), "default", &[(&[("team", "b")], &[(11 * 3_600, "user=cy")])], now);
-    (0..2).for_each(|at| push(&mesh.client(at), "default", &[(&[("team", "a")], &[(9 * 3_600, "user=ann")])], now));
+    push_by_age(&mesh.client(1), "default", &[(&[("team", "b")], &[(11 * 3_600, "user=cy")])], now);
+    (0..2).for_each(|at| {
+        push_by_age(&mesh.client(at), "default", &[(&[("team", "a")], &[(9 * 3_600, "user=ann")])], now)
+    });
     assert_eq!(ask(&client, now + 2 * SECOND).0, "ann 40, bob 40, cy 1");
 
     let (_, _, told) = run_logmesh(&["query", QUERY, "--instant", "--explain", "--node", &client.url("")]);
@@ -70,7 +72,7 @@ fn fill(mesh: &Mesh, now: u64) {
     for (at, (team, line)) in [("a", "user=ann"), ("b", "user=bob")].into_iter().enumerate() {
         let records = Vec::from_iter((1..=10).map(|hours| (hours * 3_600, line)));
         for copy in 0..4 {
-            push(&mesh.client(at), "default", &[(&[("team", team)], &records)], now - copy);
+            push_by_age(&mesh.client(at), "default", &[(&[("team", team)], &records)], now - copy);
         }
     }
     mesh.wait_converged(SHORT_TIMEOUT);

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{SECOND, data, push};
+use super::{SECOND, data, push_by_age};
 use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
 
 const PATH: &str = "/logmesh/v1/compare";
@@ -19,7 +19,7 @@ fn push_third(client: &Client, tenant: &str, third: u64, now: u64) {
         };
         let lines: Vec<String> = (0..count).filter(|n| n % 3 == third).map(line).collect();
         let records: Vec<(u64, &str)> = lines.iter().map(|line| (age, line.as_str())).collect();
-        push(client, tenant, &[(&[("app", "scorer"), ("version", version)], &records)], now);
+        push_by_age(client, tenant, &[(&[("app", "scorer"), ("version", version)], &records)], now);
     }
 }
 
@@ -78,7 +78,7 @@ fn keys_that_share_a_name_are_told_apart_or_reported() {
     for app in ["json", "logfmt", "dots"] {
         let lines = Vec::from_iter((0..800).map(|n| line(app, ["1", "2"][n as usize % 2], n)));
         let records = Vec::from_iter(lines.iter().map(|line| (60, line.as_str())));
-        push(&mesh.client(0), "default", &[(&[("app", app)], &records)], now);
+        push_by_age(&mesh.client(0), "default", &[(&[("app", app)], &records)], now);
     }
     for (app, flags, code, expected) in [
         ("json", "--check", 6, "several keys have the name __"),

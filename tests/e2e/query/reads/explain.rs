@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::push;
+use super::push_by_age;
 use crate::access::tokens::create;
 use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
 
@@ -70,7 +70,7 @@ fn fill(clients: &[Client]) {
         let lines: Vec<String> = (0..120).map(|number| line(if number == 0 { 3 } else { 1_000 + number })).collect();
         let records: Vec<(u64, &str)> =
             (0..).zip(&lines).map(|(nth, line)| ((1 + nth / 20) * 3_600, line.as_str())).collect();
-        push(client, "default", &[(&[("team", &format!("team{at}"))], &records)], now_nanos());
+        push_by_age(client, "default", &[(&[("team", &format!("team{at}"))], &records)], now_nanos());
     }
     for client in clients {
         eventually(SHORT_TIMEOUT, "all records are sealed", || {

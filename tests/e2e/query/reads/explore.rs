@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{SECOND, ask, push, shop};
+use super::{SECOND, ask, push_by_age, shop};
 use crate::harness::{Mesh, Reply, SHORT_TIMEOUT, Weight, eventually};
 
 #[test]
@@ -17,7 +17,7 @@ fn growing_counts_include_each_line_once() {
         // All nodes receive the line of age 7.
         let own: Vec<_> =
             (0..).zip(lines.iter().map(String::as_str)).filter(|(age, _)| age % 3 == at || *age == 7).collect();
-        push(&mesh.client(at as usize), "default", &[(&[("app", "api")], &own)], now);
+        push_by_age(&mesh.client(at as usize), "default", &[(&[("app", "api")], &own)], now);
     }
     let range = format!("start={}&end={now}", now - 1000 * SECOND);
     let client = mesh.client(0);
@@ -62,8 +62,8 @@ fn last_frame(reply: &Reply) -> Value {
 fn queries_are_completed_and_corrected() {
     let _turn = Weight::Light.turn();
     let (mesh, now) = shop();
-    push(&mesh.client(1), "default", &[(&[("app", "api")], &[(5, "journey=long")])], now);
-    push(&mesh.client(1), "other", &[(&[("app", "secret")], &[(5, "job=1")])], now);
+    push_by_age(&mesh.client(1), "default", &[(&[("app", "api")], &[(5, "journey=long")])], now);
+    push_by_age(&mesh.client(1), "other", &[(&[("app", "secret")], &[(5, "job=1")])], now);
     for (query, inserts) in [
         ("{en", &["env=\""][..]),
         ("{app=\"s", &["\"shop\""]),

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 
-use super::{SECOND, push, shop};
+use super::{SECOND, push_by_age, shop};
 use crate::harness::{Client, SHORT_TIMEOUT, Weight, binary, run_logmesh};
 
 #[test]
@@ -19,7 +19,7 @@ fn a_search_sends_each_line_once_and_in_order() {
         // All nodes receive the line of age 10.
         let own: Vec<_> =
             (0..).zip(lines.iter().map(String::as_str)).filter(|(age, _)| age % 3 == at || *age == 10).collect();
-        push(&mesh.client(at as usize), "default", &[(&[("app", "api")], &own)], now);
+        push_by_age(&mesh.client(at as usize), "default", &[(&[("app", "api")], &own)], now);
     }
     let (client, url) = (mesh.client(0), mesh.client(0).url(""));
     let set_limit = |name, value| assert!(run_logmesh(&["limits", "set", name, value, "--node", &url]).0.success());

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{ALL, COPIES, SEAL_SOON, ask, push, sealed, translate};
+use super::{ALL, COPIES, SEAL_SOON, ask, push_recent, sealed, translate};
 use crate::harness::{Client, Mesh, Weight, count, run_logmesh};
 
 #[test]
@@ -39,7 +39,7 @@ fn a_translation_finds_the_lines_that_arrive_later() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
-    push(&client, "shop", &[json!([r#"{"status":200,"tags":["a"]}"#]), json!(["id=7 done"])]);
+    push_recent(&client, "shop", &[json!([r#"{"status":200,"tags":["a"]}"#]), json!(["id=7 done"])]);
     let cases = [
         ("service_name:shop late", "SHOP", "late"),
         ("service:pay", "pay", "paid"),
@@ -52,7 +52,7 @@ fn a_translation_finds_the_lines_that_arrive_later() {
         ("rt:>1s", "shop", "rt=1.5"),
     ];
     let queries = cases.map(|(typed, ..)| translate(&client, typed));
-    cases.iter().for_each(|(_, service, line)| push(&client, service, &[json!([line])]));
+    cases.iter().for_each(|(_, service, line)| push_recent(&client, service, &[json!([line])]));
     assert_eq!(queries.each_ref().map(|query| count(&client, query)), [1; 9], "{queries:#?}");
 }
 
@@ -77,7 +77,7 @@ fn a_name_in_another_case_finds_metadata_and_keys_in_other_scripts() {
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     let row = json!(["503,/a", { "Status": "503", "Request Path": "/a", "Имя": "Аня", "SKU": "7", "took": "3" }]);
-    push(&client, "shop", &[row, json!(["200,/b", { "Status": "200" }]), json!([r#"{"Город":"Омск"}"#])]);
+    push_recent(&client, "shop", &[row, json!(["200,/b", { "Status": "200" }]), json!([r#"{"Город":"Омск"}"#])]);
     let cases = [
         ("status:>=500", 1),
         ("status!=200", 1),
@@ -98,7 +98,11 @@ fn a_key_in_another_script_has_one_name_in_lines_and_in_metadata() {
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     for key in ["имя", "user.名前", "имя_id", "2名前", "größe", "took_μs"] {
-        push(&client, "shop", &[json!([json!({ key: "a" }).to_string()]), json!([format!("{key}?"), { key: "a" }])]);
+        push_recent(
+            &client,
+            "shop",
+            &[json!([json!({ key: "a" }).to_string()]), json!([format!("{key}?"), { key: "a" }])],
+        );
         assert_eq!(count(&client, &translate(&client, &format!("{key}:a"))), 2, "{key}");
     }
 }
@@ -121,7 +125,7 @@ fn check(client: &Client, typed: &str, expected: &str) -> Option<String> {
 fn filled(settings: &[(&str, &str)]) -> Mesh {
     let mesh = Mesh::start(1, settings);
     let lines = LINES.iter().flat_map(|(_, text)| (0..COPIES).map(move |_| json!([text])));
-    push(&mesh.client(0), "shop", &Vec::from_iter(lines));
+    push_recent(&mesh.client(0), "shop", &Vec::from_iter(lines));
     mesh
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{ask, run};
+use super::ask;
 use crate::access::tokens::create;
 use crate::harness::webhook::Webhook;
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, Weight, count, eventually, now_nanos};
@@ -51,14 +51,14 @@ fn an_alert_in_words_on_a_quiet_service_says_so_and_fires_when_it_fails() {
     let _turn = Weight::Light.turn();
     let (mesh, webhook) = (Mesh::start(1, &[]), Webhook::start());
     let client = mesh.client(0);
-    run(&client, &["alerts", "receiver", "add", "team", "--webhook", &webhook.url()]);
+    client.run(&["alerts", "receiver", "add", "team", "--webhook", &webhook.url()]);
     let rules = [("Billing", "service:billing level:error"), ("Status", "status:5xx"), ("Typo", "stauts:5xx")];
     for (name, words) in rules {
-        let said = run(&client, &["alerts", "add", name, words, "--above", "0", "--interval", "1s"]);
+        let said = client.run(&["alerts", "add", name, words, "--above", "0", "--interval", "1s"]);
         assert!(said.contains("warning: no line of the last 7 days matches"), "{said}");
     }
     let listed = |what: &str, is_right: &dyn Fn(&str) -> bool| {
-        eventually(LONG_TIMEOUT, what, || Some(run(&client, &["alerts", "list"])).filter(|list| is_right(list)))
+        eventually(LONG_TIMEOUT, what, || Some(client.run(&["alerts", "list"])).filter(|list| is_right(list)))
     };
     let states =
         |list: &str, state: &str| list.lines().filter(|it| it.split_whitespace().nth(3) == Some(state)).count();

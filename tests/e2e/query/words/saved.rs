@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{SEAL_SOON, ask, push, run, sealed, translate};
+use super::{SEAL_SOON, ask, push_recent, sealed, translate};
 use crate::access::tokens::create;
 use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, count, eventually};
 
@@ -13,10 +13,14 @@ fn a_saved_field_works_on_old_lines_of_its_streams_on_every_node() {
     let [one, other] = [0, 1].map(|at| mesh.client(at));
     let logins =
         (0..30).map(|at| json!([format!("Failed password for {} after {at}ms", ["root", "root", "ann"][at % 3])]));
-    push(&one, "sshd", &Vec::from_iter(logins));
-    push(&one, "mail", &[json!(["Failed password for bob"]), json!([r#"{"user":"ann"}"#]), json!(["login <eve>"])]);
+    push_recent(&one, "sshd", &Vec::from_iter(logins));
+    push_recent(
+        &one,
+        "mail",
+        &[json!(["Failed password for bob"]), json!([r#"{"user":"ann"}"#]), json!(["login <eve>"])],
+    );
     let _mesh = sealed(mesh);
-    let save = |name, selector, expression| run(&one, &["field", "save", name, selector, expression]);
+    let save = |name, selector, expression| one.run(&["field", "save", name, selector, expression]);
     assert!(!save("user", r#"{service_name="sshd"}"#, r"for (?P<user>\S+)").contains("warning"));
     save("user", r#"{service_name=~"m.+", a!="\"}}", b!~"c"}"#, "<(?<user>[a-z]+)>");
     save("took", "{}", r"after (?P<took>\S+)");
@@ -39,9 +43,9 @@ fn a_saved_field_works_on_old_lines_of_its_streams_on_every_node() {
     assert_eq!(top(&other, &["user", "took:<3ms"]), json!([["root", 2], ["ann", 1]]));
     let with_field = ask(&other, "/logmesh/v1/words", &[("words", "failed"), ("fields", "user")]);
     assert_eq!(count(&other, &format!(r#"{} | user="root""#, with_field["query"].as_str().unwrap())), 20);
-    let tried = run(&other, &["alerts", "add", "A", "failed", "--above", "15", "--by", "user", "--test"]);
+    let tried = other.run(&["alerts", "add", "A", "failed", "--above", "15", "--by", "user", "--test"]);
     assert!(tried.contains(r#"user="root""#) && !tried.contains("ann"), "{tried}");
-    run(&other, &["field", "remove", "took"]);
+    other.run(&["field", "remove", "took"]);
     eventually(SHORT_TIMEOUT, "the first node has lost it", || (names(&one) == "pid user user").then_some(()));
     assert_eq!(count(&one, &translate(&one, "took:*")), 0);
 }
@@ -86,7 +90,7 @@ fn merged_ids_have_exact_counts() {
     for node in 0..2 {
         let path = |at: usize| if at.is_multiple_of(10) { "/health".to_owned() } else { format!("/orders/{node}{at}") };
         let lines = (0..3000).map(|at| json!([json!({ "path": path(at) }).to_string()]));
-        push(&mesh.client(node), &format!("web{node}"), &Vec::from_iter(lines));
+        push_recent(&mesh.client(node), &format!("web{node}"), &Vec::from_iter(lines));
     }
     let merged = json!([["/orders/:id", 5400], ["/health", 600]]);
     assert_eq!(top(&mesh.client(0), &["path", "--merge-ids"]), merged);
@@ -99,6 +103,6 @@ fn names(client: &Client) -> String {
 }
 
 fn top(client: &Client, arguments: &[&str]) -> Value {
-    let printed = run(client, &[&["top", "--json"], arguments].concat());
+    let printed = client.run(&[&["top", "--json"], arguments].concat());
     serde_json::from_str::<Value>(&printed).map_or(json!(printed), |counts| counts["values"].clone())
 }

@@ -13,7 +13,7 @@ use logmesh_store::object::{Name, Object};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_nanos, run_logmesh};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_nanos};
 
 #[test]
 fn the_mesh_uploads_one_copy_and_a_node_with_another_location_drops_nothing() {
@@ -21,20 +21,20 @@ fn the_mesh_uploads_one_copy_and_a_node_with_another_location_drops_nothing() {
     let (shared, own) = (directory.path().join("shared"), directory.path().join("own"));
     let mut mesh = start(3, &shared);
     let clients = [0, 1, 2].map(|at| mesh.client(at));
-    push(&clients[0], 3, "before", 20);
+    push_old_lines(&clients[0], 3, "before", 20);
     assert_eq!(try_push(&clients[0], 100, "old", 1).status, 400);
-    assert!(run(&clients[0], "retention set default --archive 1h").unwrap_err().contains("between 1d"));
+    assert!(clients[0].try_run("retention set default --archive 1h").unwrap_err().contains("between 1d"));
     mesh.nodes[2].terminate();
     mesh.nodes[2].plan.settings.push(("LOGMESH_ARCHIVE_LOCATION".into(), own.to_str().unwrap().into()));
     mesh.nodes[2].restart();
-    run(&clients[0], "retention set default --archive 1y").unwrap();
+    clients[0].try_run("retention set default --archive 1y").unwrap();
     wait_status(&clients[2], "is not this mesh's archive");
-    let refused = run(&clients[2], "retention set other --keep 1d --archive 1y").unwrap_err();
+    let refused = clients[2].try_run("retention set other --keep 1d --archive 1y").unwrap_err();
     assert!(refused.contains("is not this mesh's archive") && !own.exists(), "{refused}");
 
     // The other holders upload for the third node.
-    push(&clients[0], 100, "old", 30);
-    push(&clients[2], 200, "older", 40);
+    push_old_lines(&clients[0], 100, "old", 30);
+    push_old_lines(&clients[2], 200, "older", 40);
     for client in &clients[..2] {
         wait_offloaded(client, 2);
         assert_eq!(count(client), (90, true));
@@ -43,10 +43,10 @@ fn the_mesh_uploads_one_copy_and_a_node_with_another_location_drops_nothing() {
     assert_eq!(clients[2].metric(OFFLOADED), Some(0.0));
     assert!(!count(&clients[2]).1);
     assert!(clients[2].metric("logmesh_archive_overdue_bytes") > Some(0.0));
-    assert!(run(&clients[0], "status").unwrap().contains("2 hours are only there"));
+    assert!(clients[0].try_run("status").unwrap().contains("2 hours are only there"));
 
     let other = start(1, &shared);
-    let refused = run(&other.client(0), "retention set default --archive 1y").unwrap_err();
+    let refused = other.client(0).try_run("retention set default --archive 1y").unwrap_err();
     assert!(refused.contains("is the archive of another mesh"), "{refused}");
 }
 
@@ -56,23 +56,23 @@ fn a_shorter_term_waits_for_its_notice_and_then_deletes_objects() {
     let directory = TempDir::new().unwrap();
     let mesh = start(1, directory.path());
     let client = mesh.client(0);
-    run(&client, "retention set audit --keep 1d --archive 1y").unwrap();
-    run(&client, "retention assign audit --tenant default").unwrap();
-    push(&client, 100, "old", 10);
-    push(&client, 300, "older", 20);
+    client.try_run("retention set audit --keep 1d --archive 1y").unwrap();
+    client.try_run("retention assign audit --tenant default").unwrap();
+    push_old_lines(&client, 100, "old", 10);
+    push_old_lines(&client, 300, "older", 20);
     wait_offloaded(&client, 2);
 
-    let preview = run(&client, "retention set audit --archive 10d --dry-run").unwrap();
+    let preview = client.try_run("retention set audit --archive 10d --dry-run").unwrap();
     assert!(preview.contains("The archive deletes its records that are older than 10d"), "{preview}");
-    let listed = run(&client, "retention set audit --archive none --yes").unwrap();
+    let listed = client.try_run("retention set audit --archive none --yes").unwrap();
     assert!(listed.contains("audit changes to keep 1d, budget none, archive none"), "{listed}");
-    assert!(run(&client, "history").unwrap().contains("archive 365d"));
+    assert!(client.try_run("history").unwrap().contains("archive 365d"));
     assert_eq!(count(&client), (30, true));
-    run(&client, "undo --yes").unwrap();
-    assert!(!run(&client, "retention list").unwrap().contains("changes to"));
+    client.try_run("undo --yes").unwrap();
+    assert!(!client.try_run("retention list").unwrap().contains("changes to"));
 
-    run(&client, "retention set audit --archive 10d --yes").unwrap();
-    run(&client, "retention apply audit --yes").unwrap();
+    client.try_run("retention set audit --archive 10d --yes").unwrap();
+    client.try_run("retention apply audit --yes").unwrap();
     let has_expired = || client.metric("logmesh_archive_expired_objects_total") == Some(1.0);
     eventually(LONG_TIMEOUT, "the older object is deleted", || {
         (has_expired() && count(&client) == (10, true)).then_some(())
@@ -88,15 +88,15 @@ fn late_records_do_not_hide_a_lost_object() {
     let directory = TempDir::new().unwrap();
     let mesh = start(1, directory.path());
     let client = mesh.client(0);
-    run(&client, "retention set default --archive 1y").unwrap();
-    push(&client, 100, "old", 100);
+    client.try_run("retention set default --archive 1y").unwrap();
+    push_old_lines(&client, 100, "old", 100);
     wait_offloaded(&client, 1);
     let (path, lost) = archived(directory.path()).remove(0);
     fs::remove_file(&path).unwrap();
 
-    push(&client, 100, "late", 20);
+    push_old_lines(&client, 100, "late", 20);
     // The younger hour is uploaded after the one with the loss.
-    push(&client, 50, "later", 3);
+    push_old_lines(&client, 50, "later", 3);
     wait_offloaded(&client, 2);
     assert_eq!(count(&client), (23, false));
     wait_status(&client, "the archive lacks objects");
@@ -114,10 +114,10 @@ fn erased_records_leave_the_archive_also_in_objects_that_return_and_a_new_mesh_c
     let directory = TempDir::new().unwrap();
     let mut mesh = start(1, directory.path());
     let client = mesh.client(0);
-    run(&client, "retention set default --archive 1y").unwrap();
-    [200, 100, 4].into_iter().for_each(|hours_ago| push(&client, hours_ago, "hunter2", 5));
-    push(&client, 100, "harmless", 10);
-    push(&client, 3, "recent", 20);
+    client.try_run("retention set default --archive 1y").unwrap();
+    [200, 100, 4].into_iter().for_each(|hours_ago| push_old_lines(&client, hours_ago, "hunter2", 5));
+    push_old_lines(&client, 100, "harmless", 10);
+    push_old_lines(&client, 3, "recent", 20);
     wait_offloaded(&client, 2);
     let secret = || archived(directory.path()).into_iter().filter(|(_, object)| has_password(object));
     let is_listed = || client.metric("logmesh_archive_waiting_bytes") == Some(0.0);
@@ -127,8 +127,8 @@ fn erased_records_leave_the_archive_also_in_objects_that_return_and_a_new_mesh_c
     // One of these hours has left the node, and the other has not.
     lost[1..].iter().for_each(|(path, _)| fs::remove_file(path).unwrap());
 
-    run(&client, r#"delete {app="a"}|="hunter2" --since 30d --now --yes"#).unwrap();
-    let status = || run(&client, "delete --status").unwrap();
+    client.try_run(r#"delete {app="a"}|="hunter2" --since 30d --now --yes"#).unwrap();
+    let status = || client.try_run("delete --status").unwrap();
     for (path, object) in &lost[1..] {
         let start = jiff::Timestamp::from_second(i64::from(object.name().window.0) * 3600).unwrap();
         let said = format!("The archive lacks objects between {}", start.strftime("%FT%T"));
@@ -144,7 +144,7 @@ fn erased_records_leave_the_archive_also_in_objects_that_return_and_a_new_mesh_c
 
     mesh.nodes[0].kill9();
     let successor = start(1, directory.path());
-    run(&successor.client(0), &format!("restore --from {} --since 2d --yes", directory.path().display())).unwrap();
+    successor.client(0).try_run(&format!("restore --from {} --since 2d --yes", directory.path().display())).unwrap();
     assert_eq!(count(&successor.client(0)), (30, true));
 }
 
@@ -160,14 +160,6 @@ fn start_with(nodes: usize, more: &[(&str, &str)]) -> Mesh {
     Mesh::start(nodes, &[&usual[..], more].concat())
 }
 
-/// Runs a command, and returns all that it has printed.
-fn run(client: &Client, words: &str) -> Result<String, String> {
-    let url = client.url("");
-    let (status, out, error) = run_logmesh(&Vec::from_iter(words.split(' ').chain(["--node", &url])));
-    println!("$ logmesh {words}\n{out}{error}");
-    if status.success() { Ok(out + &error) } else { Err(out + &error) }
-}
-
 fn try_push(client: &Client, hours_ago: u64, text: &str, lines: u64) -> Reply {
     let at = (now_nanos() / HOUR_NANOS - hours_ago) * HOUR_NANOS;
     let values = Vec::from_iter((0..lines).map(|line| json!([(at + line).to_string(), format!("{text} {line}")])));
@@ -175,7 +167,7 @@ fn try_push(client: &Client, hours_ago: u64, text: &str, lines: u64) -> Reply {
     client.post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes()).unwrap()
 }
 
-fn push(client: &Client, hours_ago: u64, text: &str, lines: u64) {
+fn push_old_lines(client: &Client, hours_ago: u64, text: &str, lines: u64) {
     let reply = try_push(client, hours_ago, text, lines);
     assert_eq!(reply.status, 204, "{}", reply.text());
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{count, delete, files, objects, push_hour, run};
+use super::{count, delete, files, objects, push_hour, run_to_end};
 use crate::harness::{LONG_TIMEOUT, Mesh, Weight, eventually, now_nanos};
 
 #[test]
@@ -17,43 +17,43 @@ fn archived_hours_come_back_in_place_or_onto_the_nodes() {
     ];
     let old = Mesh::start(1, &settings);
     let (node, client) = (&old.nodes[0], old.client(0));
-    run(node, "retention set default --archive 365d").ok();
+    run_to_end(node, "retention set default --archive 365d").ok();
     delete(&client, "{app=\"web\"} |= \"id=1\"");
     // Without the marker, the old hours stay on the node.
     let (marker, aside) = (archive.join("v1/archive-id"), directory.path().join("archive-id"));
     fs::rename(&marker, &aside).unwrap();
     [0, 800, 801].into_iter().for_each(|hour| push_hour(&client, now, hour, 10));
     let full = format!("backup --full --to {}", directory.path().join("full").display());
-    assert!(!run(node, &full).ok().contains("lacks"));
+    assert!(!run_to_end(node, &full).ok().contains("lacks"));
     fs::rename(&aside, &marker).unwrap();
     eventually(LONG_TIMEOUT, "the old hours leave the node, and the state in the archive lists them", || {
         let is_offloaded = client.metric("logmesh_archive_offloaded_segments_total") >= Some(2.0);
         let lists = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains("archive/hours/");
         (is_offloaded && files(&archive.join("v1/state")).into_iter().any(lists)).then_some(())
     });
-    let said = run(node, &format!("backup --to {}", place.display())).ok();
+    let said = run_to_end(node, &format!("backup --to {}", place.display())).ok();
     assert!(said.contains("leaves out 2 hours that only the archive has"), "{said}");
-    let said = run(node, &full).ok();
+    let said = run_to_end(node, &full).ok();
     assert!(said.contains("earlier backups have 2 hours that a full one lacks"), "{said}");
     drop(old);
 
     let (plain, same) = (Mesh::start(1, &[]), Mesh::start(1, &settings));
     let counts = |mesh: &Mesh| ["default", "shop"].map(|tenant| count(&mesh.client(0), tenant, "{app=\"web\"}"));
     let [from_backup, from_archive] = [&place, &archive].map(|it| format!("restore --from {}", it.display()));
-    run(&same.nodes[0], &from_backup).ok();
+    run_to_end(&same.nodes[0], &from_backup).ok();
     assert_eq!(counts(&same), [27, 30]);
     drop(same);
-    assert!(run(&plain.nodes[0], &from_backup).ok().contains("does not use the archive of the old one"));
+    assert!(run_to_end(&plain.nodes[0], &from_backup).ok().contains("does not use the archive of the old one"));
     assert_eq!(counts(&plain), [9, 10]);
-    run(&plain.nodes[0], &from_archive).ok();
+    run_to_end(&plain.nodes[0], &from_archive).ok();
     assert_eq!(counts(&plain), [27, 30]);
 
     let verify = format!("backup verify --from {}", archive.display());
-    run(&plain.nodes[0], &verify).ok();
+    run_to_end(&plain.nodes[0], &verify).ok();
     let lost = objects(&archive).remove(0);
     fs::remove_file(&lost).unwrap();
     for words in [&verify, &from_archive] {
-        let said = run(&plain.nodes[0], words).fails(1);
+        let said = run_to_end(&plain.nodes[0], words).fails(1);
         assert!(said.contains(&format!("{}/: missing objects", lost.parent().unwrap().display())), "{said}");
     }
 }

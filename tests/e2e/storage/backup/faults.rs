@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use super::{HOURS, Ran, answers, count, delete, files, objects, push_hour, run, soon, start_in};
+use super::{HOURS, Ran, answers, count, delete, files, objects, push_hour, run_to_end, soon, start_in};
 use crate::harness::s3::Fault;
 use crate::harness::{Mesh, Node, S3, Weight, free_address, now_nanos};
 
@@ -16,11 +16,11 @@ fn broken_files_are_named_the_rest_is_restored_and_the_next_backup_repairs_them(
     let [backup, verify, restore] =
         ["backup --to", "backup verify --from", "restore --from"].map(|it| format!("{it} {}", place.display()));
     (0..6).for_each(|hour| push_hour(&old.client(0), now, hour, 10));
-    let first = run(node, &format!("{backup} --json")).json()["backup"].as_str().unwrap().to_owned();
+    let first = run_to_end(node, &format!("{backup} --json")).json()["backup"].as_str().unwrap().to_owned();
     // With these records, the repair cannot write the same objects again.
     (3..6).for_each(|hour| push_hour(&old.client(0), now - 1000, hour, 10));
     delete(&old.client(0), "{app=\"web\"} |= \"id=1\"");
-    assert!(run(node, &verify).ok().contains("intact"));
+    assert!(run_to_end(node, &verify).ok().contains("intact"));
 
     let (all, manifest) = (objects(&place), files(&place.join("v1/backups")).remove(0));
     let (modified, mut bytes) = (fs::metadata(&all[0]).unwrap().modified().unwrap(), fs::read(&all[0]).unwrap());
@@ -32,24 +32,24 @@ fn broken_files_are_named_the_rest_is_restored_and_the_next_backup_repairs_them(
     File::options().write(true).open(&all[2]).unwrap().set_len(100).unwrap();
     fs::write(&manifest, "x").unwrap();
     let broken = [(&all[0], "damaged"), (&all[1], "missing"), (&all[2], "cut short"), (&manifest, "damaged")];
-    for said in [run(node, &verify).fails(1), run(&new.nodes[0], &restore).fails(1)] {
+    for said in [run_to_end(node, &verify).fails(1), run_to_end(&new.nodes[0], &restore).fails(1)] {
         broken.iter().for_each(|(path, why)| assert!(said.contains(&format!("{}: {why}", path.display())), "{said}"));
         assert!(said.contains("cut short: 4;"), "{said}");
     }
     assert_eq!(count(&new.client(0), "shop", "{app=\"web\"}"), 30);
-    assert!(run(node, &format!("backup list --from {}", place.display())).ok().contains("damaged"));
+    assert!(run_to_end(node, &format!("backup list --from {}", place.display())).ok().contains("damaged"));
 
-    run(node, &backup).ok();
-    run(node, &verify).ok();
+    run_to_end(node, &backup).ok();
+    run_to_end(node, &verify).ok();
     assert_eq!(files(&place.join("v1/damaged")).len(), 0);
-    run(&new.nodes[0], &format!("{restore} --backup {first}")).ok();
+    run_to_end(&new.nodes[0], &format!("{restore} --backup {first}")).ok();
     assert_eq!(answers(&new.client(0), now), answers(&old.client(0), now));
 
     // A backup notices without a check that a file has changed.
     fs::write(&objects(&place)[0], vec![0; fs::read(&objects(&place)[0]).unwrap().len()]).unwrap();
     File::open(&objects(&place)[0]).unwrap().set_modified(modified + Duration::from_hours(1)).unwrap();
-    run(node, &backup).ok();
-    run(node, &verify).ok();
+    run_to_end(node, &backup).ok();
+    run_to_end(node, &verify).ok();
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_directory_is_private_keeps_other_files_and_is_pruned() {
     let _turn = Weight::Light.turn();
     let (mesh, now) = (Mesh::start(1, &[]), now_nanos());
     let (node, place) = (&mesh.nodes[0], mesh.directory().join("shared"));
-    let command = |words: &str| run(node, &format!("{words} {}", place.display()));
+    let command = |words: &str| run_to_end(node, &format!("{words} {}", place.display()));
     assert!(command("restore --from").fails(1).contains("there is no directory"));
     fs::create_dir_all(place.join("photos")).unwrap();
     fs::write(place.join("photos/cat"), "cat").unwrap();

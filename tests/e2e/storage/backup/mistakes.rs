@@ -1,6 +1,6 @@
 //! Restores of a part, of old records, and after wrong commands.
 
-use super::{HOUR, ask, count, delete, push_hour, run};
+use super::{HOUR, ask, count, delete, push_hour, run_to_end};
 use crate::harness::{LONG_TIMEOUT, Mesh, Weight, eventually, now_nanos};
 
 #[test]
@@ -9,9 +9,9 @@ fn a_restore_selects_tenants_and_hours_and_loses_no_old_hour_silently() {
     let (old, mut new, now) = (Mesh::start(1, &[]), Mesh::start(1, &[("LOGMESH_RETENTION", "2d")]), now_nanos());
     let place = old.directory().join("backups");
     [2, 5, 100].into_iter().for_each(|hour| push_hour(&old.client(0), now, hour, 10));
-    run(&old.nodes[0], "limits set bytes_per_second 70MiB").ok();
-    run(&old.nodes[0], &format!("backup --to {}", place.display())).ok();
-    let restore = |flags: &str| run(&new.nodes[0], &format!("restore --from {} {flags}", place.display()));
+    run_to_end(&old.nodes[0], "limits set bytes_per_second 70MiB").ok();
+    run_to_end(&old.nodes[0], &format!("backup --to {}", place.display())).ok();
+    let restore = |flags: &str| run_to_end(&new.nodes[0], &format!("restore --from {} {flags}", place.display()));
     let client = new.client(0);
     let counts = || ["default", "shop"].map(|tenant| count(&client, tenant, WEB));
     assert!(restore("--dry-run").ok().contains("limits: 1 restored"));
@@ -20,9 +20,9 @@ fn a_restore_selects_tenants_and_hours_and_loses_no_old_hour_silently() {
     assert_eq!(counts(), [0, 0]);
     restore(&format!("--tenant shop --start {} --end {}", now - 6 * HOUR, now - 4 * HOUR)).ok();
     assert_eq!(counts(), [0, 10]);
-    let said = run(&new.nodes[0], &format!("backup --to {}", place.display())).fails(2);
+    let said = run_to_end(&new.nodes[0], &format!("backup --to {}", place.display())).fails(2);
     assert!(said.contains("lacks most of its records"), "a drill must not write the newest backup: {said}");
-    assert!(!run(&new.nodes[0], "limits").ok().contains("70MiB"));
+    assert!(!run_to_end(&new.nodes[0], "limits").ok().contains("70MiB"));
 
     let said = restore("--records-only").fails(1);
     assert!(said.contains("older than its retention of 2d") && said.contains("--extend-retention"), "{said}");
@@ -42,23 +42,23 @@ fn a_rewind_takes_back_wrong_commands_but_no_erasure_and_no_revocation() {
     let (backup, restore) = (format!("backup --to {}", place.display()), format!("restore --from {}", place.display()));
     let token = mesh.token("push,read,save,alert,delete");
     [2, 100].into_iter().for_each(|hour| push_hour(&client, now, hour, 10));
-    run(node, &backup).ok();
+    run_to_end(node, &backup).ok();
     for words in [&backup, &restore] {
-        assert!(run(node, &format!("{words} --token {token}")).fails(1).contains("needs the right `admin`"));
+        assert!(run_to_end(node, &format!("{words} --token {token}")).fails(1).contains("needs the right `admin`"));
     }
 
     delete(&client, "{app=\"web\"} |= \"id=1\"");
-    run(node, "delete {app=\"web\"}|=\"id=2\" --since 10d --now --yes").ok();
+    run_to_end(node, "delete {app=\"web\"}|=\"id=2\" --since 10d --now --yes").ok();
     for words in ["set mesh.retention 2d", "retention apply --yes", "limits set bytes_per_second 70MiB"] {
-        run(node, words).ok();
+        run_to_end(node, words).ok();
     }
-    run(node, &format!("token revoke {token}")).ok();
+    run_to_end(node, &format!("token revoke {token}")).ok();
     eventually(LONG_TIMEOUT, "the old hour is dropped", || (count(&client, "shop", WEB) == 10).then_some(()));
-    assert!(run(node, &restore).fails(1).contains("1 hour were not restored"));
-    assert!(run(node, &format!("{restore} --rewind")).fails(1).contains("--yes"));
+    assert!(run_to_end(node, &restore).fails(1).contains("1 hour were not restored"));
+    assert!(run_to_end(node, &format!("{restore} --rewind")).fails(1).contains("--yes"));
     assert_eq!(count(&client, "default", WEB), 8);
 
-    let said = run(node, &format!("{restore} --rewind --yes")).ok();
+    let said = run_to_end(node, &format!("{restore} --rewind --yes")).ok();
     for part in ["mesh.retention: 2d -> 30d", "cancelled, so its records return", "are erased and stay so", "removed"] {
         assert!(said.contains(part), "{part}: {said}");
     }

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use super::{Ran, files, objects, push_hour, run, soon, start_in};
+use super::{Ran, files, objects, push_hour, run_to_end, soon, start_in};
 use crate::harness::s3::Fault;
 use crate::harness::{LONG_TIMEOUT, Mesh, S3, Weight, eventually, now_nanos};
 
@@ -20,8 +20,8 @@ fn an_archive_without_its_marker_becomes_no_backup_and_is_never_pruned() {
     ];
     let mesh = Mesh::start(1, &settings);
     let (node, client) = (&mesh.nodes[0], mesh.client(0));
-    let command = |words: &str| run(node, &format!("{words} {}", archive.display()));
-    run(node, "retention set default --archive 365d").ok();
+    let command = |words: &str| run_to_end(node, &format!("{words} {}", archive.display()));
+    run_to_end(node, "retention set default --archive 365d").ok();
     push_hour(&client, now, 800, 10);
     eventually(LONG_TIMEOUT, "the hour leaves the node, and the archive has a state", || {
         let is_offloaded = client.metric("logmesh_archive_offloaded_segments_total") >= Some(1.0);
@@ -59,7 +59,7 @@ fn objects_without_a_manifest_stay_unless_a_backup_has_their_records() {
     let _turn = Weight::Light.turn();
     let (old, new, now) = (Mesh::start(1, &[]), Mesh::start(1, &[]), now_nanos());
     let place = old.directory().join("backups");
-    let command = |mesh: &Mesh, words: &str| run(&mesh.nodes[0], &format!("{words} {}", place.display()));
+    let command = |mesh: &Mesh, words: &str| run_to_end(&mesh.nodes[0], &format!("{words} {}", place.display()));
     let lose_manifests = || ["v1/backups", "v1/backups-copy"].map(|name| fs::remove_dir_all(place.join(name)).unwrap());
     for round in 0..2 {
         push_hour(&old.client(0), now - round * 1000, 5, 10);

@@ -1,6 +1,6 @@
 //! Buckets with lifecycle rules and with Object Lock.
 
-use super::{Ran, count, push_hour, run, start_in};
+use super::{Ran, count, push_hour, run_to_end, start_in};
 use crate::harness::s3::{Class, Lock};
 use crate::harness::{LONG_TIMEOUT, Mesh, S3, Weight, eventually, now_nanos};
 
@@ -47,13 +47,13 @@ fn an_archive_with_object_lock_is_written_and_says_what_is_in_glacier() {
     let mesh = Mesh::start(1, &[&own[..], &s3.variables()[..]].concat());
     let (node, client) = (&mesh.nodes[0], mesh.client(0));
     s3.lock(Lock::Marks);
-    run(node, "retention set default --archive 365d").ok();
+    run_to_end(node, "retention set default --archive 365d").ok();
     push_hour(&client, now, 800, 10);
     eventually(LONG_TIMEOUT, "the hour leaves the node", || {
         (client.metric("logmesh_archive_offloaded_segments_total") >= Some(1.0)).then_some(())
     });
     s3.move_to("logs/v1/0", Class::Cold("GLACIER"));
-    let said = run(node, &format!("query {WEB} --since 40d")).said;
+    let said = run_to_end(node, &format!("query {WEB} --since 40d")).said;
     assert!(said.contains("storage class that cannot be read"), "{said}");
     let said = Ran::of(start_in(&s3, node, "backup verify --from")).fails(1);
     assert!(said.contains("lifecycle rule") && !said.contains("missing"), "{said}");

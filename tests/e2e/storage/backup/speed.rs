@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::{Ran, count, logmesh, objects, run, start};
+use super::{Ran, count, logmesh, objects, run_to_end, start};
 use crate::harness::{Mesh, Node, Weight, eventually};
 
 #[test]
@@ -17,7 +17,8 @@ fn backup_and_restore_against_a_copy() {
     let mut old = Mesh::start(1, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")]);
     let directory = tempfile::tempdir().unwrap();
     let (node, place) = (&mut old.nodes[0], directory.path().join("backup"));
-    run(node, &format!("generate --to {} --size {}MB --since 4h", node.plan.http, (gigabytes * 1000.0) as u64)).ok();
+    run_to_end(node, &format!("generate --to {} --size {}MB --since 4h", node.plan.http, (gigabytes * 1000.0) as u64))
+        .ok();
     eventually(Duration::from_mins(10), "the records are sealed", || {
         let rows = node.client().json("/logmesh/v1/segments");
         let unsealed = |row: &Value| row["held_batches"].as_u64().unwrap() - row["sealed_batches"].as_u64().unwrap();

@@ -13,7 +13,7 @@ fn erased_segments_cost_no_read_and_a_pending_deletion_reads_what_its_index_allo
     let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")]);
     let node = &mut mesh.nodes[0];
-    (0..HOURS).for_each(|hour| push(node, hour));
+    (0..HOURS).for_each(|hour| push_hour(node, hour));
     wait_sealed(&node.client());
     // No index can be asked for a secret.
     delete(node, "- --since 1d --now --secret --yes", &format!("{ALL} |= `{}`", user(0))).unwrap();
@@ -36,7 +36,7 @@ fn erased_segments_cost_no_read_and_a_pending_deletion_reads_what_its_index_allo
 }
 
 /// Pushes the lines of an hour. The first one has its user.
-fn push(node: &Node, hour: u64) {
+fn push_hour(node: &Node, hour: u64) {
     let start = (now_nanos() / HOUR_NANOS - 1 - hour) * HOUR_NANOS;
     let entry = |row: u64| {
         // An index admits a few ids that a block lacks, so the traces must not depend on the clock.
@@ -45,9 +45,7 @@ fn push(node: &Node, hour: u64) {
         json!([(start + row).to_string(), format!("user={user} trace={trace}")])
     };
     let (labels, values) = (json!({ "app": "shop", "hour": hour.to_string() }), Vec::from_iter((0..LINES).map(entry)));
-    let body = json!({ "streams": [{ "stream": labels, "values": values }] }).to_string();
-    let reply = node.client().post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes());
-    assert_eq!(reply.unwrap().status, 204);
+    node.client().push(&labels, values);
 }
 
 fn user(number: u64) -> String {

@@ -17,7 +17,7 @@ fn an_index_changes_no_answer_and_loses_an_erased_label() {
     let start = (now_nanos() / HOUR_NANOS - 2) * HOUR_NANOS;
     // One push is sent again to the same node, and one to another.
     for (at, minutes) in [(0, 0..4), (0, 4..8), (0, 7..8), (1, 8..12), (1, 12..13), (0, 12..13)] {
-        push(&mesh.nodes[at], start, minutes);
+        push_minutes(&mesh.nodes[at], start, minutes);
         wait_sealed(&mesh.client(at));
     }
     (0..2).for_each(|at| wait_sealed(&mesh.client(at)));
@@ -47,7 +47,7 @@ fn an_index_changes_no_answer_and_loses_an_erased_label() {
 }
 
 /// Pushes a line of each pod in each of these minutes.
-fn push(node: &Node, start: u64, minutes: Range<u64>) {
+fn push_minutes(node: &Node, start: u64, minutes: Range<u64>) {
     let stream = |pod: u64| {
         let values = minutes.clone().map(|minute| {
             let (time, level) = (start + (60 * minute + pod % 59 + 1) * 1_000_000_000, (pod + minute) as usize % 3);
@@ -59,9 +59,7 @@ fn push(node: &Node, start: u64, minutes: Range<u64>) {
         let team = if pod == 0 { MARKER.to_owned() } else { (pod % 3).to_string() };
         json!({ "stream": { "app": "shop", "team": team, "pod": pod.to_string() }, "values": Vec::from_iter(values) })
     };
-    let body = json!({ "streams": Vec::from_iter((0..PODS).map(stream)) }).to_string();
-    let reply = node.client().post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes());
-    assert_eq!(reply.unwrap().status, 204);
+    node.client().push_streams(None, Vec::from_iter((0..PODS).map(stream)));
 }
 
 fn answers(node: &Node, start: u64) -> Vec<Value> {

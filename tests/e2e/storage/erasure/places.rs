@@ -12,9 +12,7 @@ use tempfile::TempDir;
 
 use super::{HOUR_NANOS, MARKER, delete, forms, is_erased, secret_query, wait_status};
 use crate::harness::webhook::Webhook;
-use crate::harness::{
-    Client, LONG_TIMEOUT, Mesh, Node, S3, SHORT_TIMEOUT, Weight, count, eventually, now_nanos, run_logmesh,
-};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, S3, SHORT_TIMEOUT, Weight, count, eventually, now_nanos};
 
 #[test]
 fn a_text_leaves_all_streams_the_audit_trail_the_alerts_the_policies_and_the_archive() {
@@ -22,10 +20,10 @@ fn a_text_leaves_all_streams_the_audit_trail_the_alerts_the_policies_and_the_arc
     let mesh = start_with_archive(2, archive.path(), &[("LOGMESH_HTTP_AUTH", "tokens")]);
     let (node, client) = (&mesh.nodes[0], mesh.client(0));
     let escaped = MARKER.replace('-', "%2D");
-    push(&client, 100, json!({ "filename": "/a.log" }), &[json!([format!("pw={MARKER}")]), json!([escaped])]);
-    push(&client, 1, json!({ "job": "a" }), &[json!(["one", { "typed": MARKER }]), json!(["harmless"])]);
-    push(&client, 0, json!({ "app": "shop", "user": MARKER }), &[json!(["two"])]);
-    push(&client, 0, json!({ "app": "shop" }), &vec![json!(["user=someone"]); 200]);
+    push_entries(&client, 100, json!({ "filename": "/a.log" }), &[json!([format!("pw={MARKER}")]), json!([escaped])]);
+    push_entries(&client, 1, json!({ "job": "a" }), &[json!(["one", { "typed": MARKER }]), json!(["harmless"])]);
+    push_entries(&client, 0, json!({ "app": "shop", "user": MARKER }), &[json!(["two"])]);
+    push_entries(&client, 0, json!({ "app": "shop" }), &vec![json!(["user=someone"]); 200]);
     fire(&client);
     let find = || client.get_with("/loki/api/v1/query_range", &[("query", &secret_query())]).unwrap();
     find();
@@ -36,9 +34,9 @@ fn a_text_leaves_all_streams_the_audit_trail_the_alerts_the_policies_and_the_arc
         let board = json!({ "dashboard": { "name": "leak", "panels": [{ "title": title, "query": secret_query() }] } });
         assert_eq!(client.post("/logmesh/v1/dashboard", &[], board.to_string().as_bytes()).unwrap().status, 200);
     }
-    run(node, &format!("alerts silence add user={MARKER}"));
-    run(node, &format!("baseline save good {{app=\"shop\"}}!=\"{MARKER}\""));
-    run(node, &format!("rules add leak --redact --regex {MARKER}"));
+    node.client().run(&format!("alerts silence add user={MARKER}"));
+    node.client().run(&format!("baseline save good {{app=\"shop\"}}!=\"{MARKER}\""));
+    node.client().run(&format!("rules add leak --redact --regex {MARKER}"));
     eventually(LONG_TIMEOUT, "the archive has the text in records and in a state", || {
         let has_rule = states(archive.path()).iter().any(|state| state.policies.get("rule/leak").is_some());
         (has_rule && forms(archive.path()).contains(&Form::Object)).then_some(())
@@ -52,7 +50,7 @@ fn a_text_leaves_all_streams_the_audit_trail_the_alerts_the_policies_and_the_arc
     let status = wait_status(node, |status| status.contains("erased; see below"));
     assert!(status.contains("An erased text is in a rule of `logmesh rules`"), "{status}");
     find();
-    run(node, "rules remove leak --yes");
+    node.client().run("rules remove leak --yes");
     wait_status(&mesh.nodes[1], is_erased);
     let trail = eventually(SHORT_TIMEOUT, "both searches are recorded", || {
         Some(audit_trail(&client)).filter(|trail| trail.matches(r#"|= \\\"******\\\""#).count() >= 2)
@@ -82,7 +80,7 @@ fn a_text_leaves_in_the_spellings_that_a_search_finds() {
     let spellings =
         ["j%C3%BCrgen+shop%40example.org", "j%FCrgen%252Bshop%2540example.org", r"j\xC3\xBCrgen+shop@example.org"];
     let lines = Vec::from_iter(spellings.iter().chain(&["harmless"]).map(|line| json!([line])));
-    push(&client, 0, json!({ "app": "shop" }), &lines);
+    push_entries(&client, 0, json!({ "app": "shop" }), &lines);
     assert_eq!(count(&client, r#"{app="shop"} |* "jürgen+shop@example.org""#), 3);
     delete(node, "--text - --now --yes", "jürgen+shop@example.org").unwrap();
     wait_status(node, is_erased);
@@ -95,12 +93,12 @@ fn an_alert_that_quotes_erased_lines_is_neither_shown_nor_sent() {
     let _turn = Weight::Light.turn();
     let (mesh, webhook) = (Mesh::start(1, &[]), Webhook::start());
     let (node, client) = (&mesh.nodes[0], mesh.client(0));
-    push(&client, 0, json!({ "app": "shop" }), &[json!([format!("user={MARKER}")]), json!(["user=someone"])]);
+    push_entries(&client, 0, json!({ "app": "shop" }), &[json!([format!("user={MARKER}")]), json!(["user=someone"])]);
     fire(&client);
     delete(node, "- --now --secret --yes", &secret_query()).unwrap();
     let status = wait_status(node, is_erased);
     assert!(!alerts(&client).contains(MARKER), "{}", alerts(&client));
-    run(node, &format!("alerts receiver add hook --webhook {}", webhook.url()));
+    node.client().run(&format!("alerts receiver add hook --webhook {}", webhook.url()));
     webhook.wait_for(|request| request.text().contains("someone"));
     assert!(webhook.requests().iter().all(|request| !request.text().contains(MARKER)));
     assert!(status.contains("A query leaves its text in the audit trail"), "{status}");
@@ -111,8 +109,8 @@ fn older_states_in_the_archive_lose_the_values_of_a_baseline() {
     let (_turn, archive) = (Weight::Light.turn(), TempDir::new().unwrap());
     let mesh = start_with_archive(1, archive.path(), &[]);
     let node = &mesh.nodes[0];
-    push(&node.client(), 0, json!({ "app": "shop" }), &vec![json!([format!("user={MARKER}")]); 200]);
-    run(node, "baseline save good {app=\"shop\"}");
+    push_entries(&node.client(), 0, json!({ "app": "shop" }), &vec![json!([format!("user={MARKER}")]); 200]);
+    node.client().run("baseline save good {app=\"shop\"}");
     let has = |mark: &str| {
         let has_mark = |state: &Snapshot| state.policies.with_prefix("baseline/").any(|(_, it)| it.contains(mark));
         states(archive.path()).iter().any(has_mark)
@@ -127,13 +125,14 @@ fn older_states_in_the_archive_lose_the_values_of_a_baseline() {
 fn a_forgotten_node_erases_its_late_uploads_when_it_returns() {
     let (_turn, archive) = (Weight::Light.turn(), TempDir::new().unwrap());
     let mut mesh = start_with_archive(2, archive.path(), &[]);
-    let leak = |client: &Client| push(client, 3, json!({ "app": "shop" }), &[json!([format!("user={MARKER}")])]);
+    let leak =
+        |client: &Client| push_entries(client, 3, json!({ "app": "shop" }), &[json!([format!("user={MARKER}")])]);
     eventually(SHORT_TIMEOUT, "node b knows the archive", || {
         (mesh.client(1).json("/logmesh/v1/status")["archive"]["used"] == true).then_some(())
     });
     mesh.nodes[1].kill9();
     mesh.wait_member(0, "b", "away");
-    run(&mesh.nodes[0], "forget b");
+    mesh.nodes[0].client().run("forget b");
     leak(&mesh.client(0));
     delete(&mesh.nodes[0], "- --since 1d --now --secret --yes", &secret_query()).unwrap();
     wait_status(&mesh.nodes[0], is_erased);
@@ -160,7 +159,7 @@ fn the_status_names_the_old_versions_in_a_bucket() {
     assert!(curl.arg(format!("{}?versioning=", bucket.trim_end_matches('/'))).status().unwrap().success());
     let mesh = start_with_archive(1, Path::new(&s3.location("logs")), &s3.variables());
     let node = &mesh.nodes[0];
-    push(&node.client(), 100, json!({ "app": "shop" }), &[json!([MARKER]), json!(["harmless"])]);
+    push_entries(&node.client(), 100, json!({ "app": "shop" }), &[json!([MARKER]), json!(["harmless"])]);
     let object = eventually(LONG_TIMEOUT, "the upload", || {
         let is_old = |name: Name| u64::from(name.window.0) + 9 < now_nanos() / HOUR_NANOS;
         let mut names = s3.keys("logs").into_iter().map(|key| key.replacen("logs/", "", 1));
@@ -179,25 +178,15 @@ fn start_with_archive(nodes: usize, location: &Path, more: &[(&str, &str)]) -> M
         ("LOGMESH_ARCHIVE_LOCATION", location.to_str().unwrap()),
     ];
     let mesh = Mesh::start(nodes, &[&usual[..], more].concat());
-    run(&mesh.nodes[0], "retention set default --archive 1y");
+    mesh.nodes[0].client().run("retention set default --archive 1y");
     mesh
 }
 
-/// Runs a command as an admin, which must succeed.
-fn run(node: &Node, words: &str) {
-    let token = fs::read_to_string(node.plan.data.join("admin.token")).unwrap_or("none".to_owned());
-    let words = format!("{words} --node {} --token {}", node.plan.http, token.trim());
-    let (status, output, errors) = run_logmesh(&Vec::from_iter(words.split(' ')));
-    assert!(status.success(), "logmesh {words}: {output}{errors}");
-}
-
 /// Pushes entries, each of which is a line and perhaps its metadata.
-fn push(client: &Client, hours_ago: u64, labels: Value, entries: &[Value]) {
+fn push_entries(client: &Client, hours_ago: u64, labels: Value, entries: &[Value]) {
     let timed = (now_nanos() - hours_ago * HOUR_NANOS - 1_000..).zip(entries);
     let values = timed.map(|(at, entry)| [&[json!(at.to_string())], &entry.as_array().unwrap()[..]].concat());
-    let body = json!({ "streams": [{ "stream": labels, "values": Vec::from_iter(values) }] }).to_string();
-    let reply = client.post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes()).unwrap();
-    assert_eq!(reply.status, 204, "{}", reply.text());
+    client.push(&labels, Vec::from_iter(values));
 }
 
 /// Fires an alert for each user, which outlasts the lines.

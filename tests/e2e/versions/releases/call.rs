@@ -36,7 +36,7 @@ pub(super) fn words(call: &str) -> Vec<String> {
 }
 
 /// Runs a command.
-pub(super) fn run(command: &mut Command) -> Outcome {
+pub(super) fn outcome_of(command: &mut Command) -> Outcome {
     let output = command.stdin(Stdio::null()).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     Outcome { status: output.status.code().unwrap(), text, ..Outcome::default() }

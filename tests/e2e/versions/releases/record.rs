@@ -25,7 +25,7 @@ pub(super) fn record(binary: &Path, release: &Path) {
 
 /// Returns the reference file without its comments, and with each setting in effect.
 fn all_settings(binary: &Path) -> String {
-    let reference = call::run(Command::new(binary).args(["config", "--reference"])).text;
+    let reference = call::outcome_of(Command::new(binary).args(["config", "--reference"])).text;
     let lines = reference.lines().filter_map(|line| facts::setting(line).or(line.starts_with('[').then_some(line)));
     lines.flat_map(|line| [line, "\n"]).collect()
 }
@@ -43,10 +43,10 @@ fn write_sample(binary: &Path, release: &Path) -> Vec<String> {
     let admin = session.admin_token().unwrap_or_else(|| "$none".to_owned());
     let questions = script("questions.txt").into_iter().map(|call| call.replace("$admin", &admin));
     let questions = questions.map(|call| session.fill_in(&call).unwrap_or(call)).collect();
-    push(&mut session, 0);
+    push_all_streams(&mut session, 0);
     session.wait_sealed();
     session.restart(&[SEAL_SOON, ("store.compression", "lz4")]);
-    push(&mut session, 1);
+    push_all_streams(&mut session, 1);
     session.wait_sealed();
     if has_buckets {
         script("buckets.txt").iter().for_each(|call| succeed(&mut session, call));
@@ -54,7 +54,7 @@ fn write_sample(binary: &Path, release: &Path) -> Vec<String> {
     }
     session.restart(&[]);
     supported(&mut session, "FORWARD web $key");
-    push(&mut session, 2);
+    push_all_streams(&mut session, 2);
     let segments = &session.status()["segments"];
     assert_ne!(segments["batches"], segments["sealed_batches"]);
     session.save(release, &push_call("edge", "shop", (0..RECORDS).map(|nth| entry("shop", 3, nth)).collect()));
@@ -86,7 +86,7 @@ fn has_pack(path: &Path) -> bool {
     fs::read(path).is_ok_and(|bytes| bytes.windows(key.len()).take(8).any(|start| start == key))
 }
 
-fn push(session: &mut Session, run: u64) {
+fn push_all_streams(session: &mut Session, run: u64) {
     for (tenant, app) in
         [("default", "shop"), ("default", "api"), ("default", "mail"), ("acme", "shop"), ("kept", "api")]
     {

@@ -110,7 +110,7 @@ impl Session {
         let mut outcome = Outcome::default();
         match words[0].as_str() {
             "AWAIT" => outcome = self.wait_text(&words[1], &words[2..]),
-            "logmesh" => outcome = call::run(self.command().args(&words[1..])),
+            "logmesh" => outcome = call::outcome_of(self.command().args(&words[1..])),
             "TAIL" => outcome = call::tail(&self.node().client(), &words[1..]),
             "SEND" => self.send(&words[1]),
             "SEAL" => self.wait_sealed(),

@@ -6,7 +6,7 @@
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
-use super::{HOUR_NANOS, push, run};
+use super::{HOUR_NANOS, push_old_lines};
 use crate::harness::s3::Request;
 use crate::harness::{LONG_TIMEOUT, Mesh, S3, Weight, eventually, now_nanos, size_from_env};
 
@@ -20,8 +20,8 @@ fn a_gigabyte_takes_at_most_fifty_requests() {
     let mesh = Mesh::start(3, &[&own[..], &s3.variables()].concat());
     let clients = [0, 1, 2].map(|at| mesh.client(at));
     for (class, tenant) in [("busy", "busy"), ("quiet", "default")] {
-        run(&clients[0], &format!("retention set {class} --keep 1d --archive 1y")).unwrap();
-        run(&clients[0], &format!("retention assign {class} --tenant {tenant}")).unwrap();
+        clients[0].try_run(&format!("retention set {class} --keep 1d --archive 1y")).unwrap();
+        clients[0].try_run(&format!("retention assign {class} --tenant {tenant}")).unwrap();
     }
     eventually(LONG_TIMEOUT, "the state is saved", || (!s3.keys("bench/v1/state").is_empty()).then_some(()));
     s3.take_traffic();
@@ -36,10 +36,10 @@ fn a_gigabyte_takes_at_most_fifty_requests() {
             let (size, end) = (megabytes.div_ceil(3), until - Duration::from_secs(1));
             let words =
                 format!("generate --tenant busy --seed {at} --size {size}MB --rate 3334kB --since 50m --until {end}");
-            scope.spawn(move || run(client, &words).unwrap())
+            scope.spawn(move || client.try_run(&words).unwrap())
         }));
         while !senders.iter().all(|sender| sender.is_finished()) {
-            push(&clients[0], 100, &format!("quiet at {}", now_nanos()), 1);
+            push_old_lines(&clients[0], 100, &format!("quiet at {}", now_nanos()), 1);
             sleep(Duration::from_secs(1));
         }
     });

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{OFFLOADED, archived, count, has_password, push, run, start, start_with, wait_offloaded, wait_status};
+use super::{OFFLOADED, archived, count, has_password, push_old_lines, start, start_with, wait_offloaded, wait_status};
 use crate::harness::s3::Fault;
 use crate::harness::webhook::Webhook;
 use crate::harness::{LONG_TIMEOUT, Mesh, S3, Weight, binary, eventually, wait_event};
@@ -31,14 +31,14 @@ fn check_faults(faults: &[(Fault, &str)]) {
     let own = [("LOGMESH_ARCHIVE_LOCATION", location.as_str()), ("LOGMESH_ALERTS_WATCH_AFTER", "1s")];
     let mut mesh = start_with(2, &[&own[..], &s3.variables()].concat());
     let (origin, holder) = (mesh.client(0), mesh.client(1));
-    run(&origin, "retention set default --archive 1y").unwrap();
-    run(&origin, &format!("alerts receiver add hook --webhook {}", hook.url())).unwrap();
+    origin.try_run("retention set default --archive 1y").unwrap();
+    origin.try_run(&format!("alerts receiver add hook --webhook {}", hook.url())).unwrap();
     for &(fault, said) in faults {
         s3.set_fault(fault);
-        push(&origin, 100, said, 10);
+        push_old_lines(&origin, 100, said, 10);
         s3.assert_no_keys(&wait_status(&origin, said).to_string());
     }
-    assert!(run(&origin, "status --check").unwrap_err().contains("the archive has failed on this node"));
+    assert!(origin.try_run("status --check").unwrap_err().contains("the archive has failed on this node"));
     eventually(LONG_TIMEOUT, "a lag", || origin.metric("logmesh_archive_lag_seconds").filter(|lag| *lag > 0.0));
     wait_event(&origin, "archive_failing", "It keeps");
     let is_alert = |alert: &serde_json::Value| alert["labels"]["alertname"] == "LogmeshArchiveFailing";
@@ -71,9 +71,9 @@ fn objects_that_were_damaged_cut_or_lost_are_replaced_before_the_node_drops_its_
     let directory = TempDir::new().unwrap();
     let mesh = start(1, directory.path());
     let client = mesh.client(0);
-    run(&client, "retention set a --keep 1d --archive 1y").unwrap();
-    run(&client, "retention assign a --tenant default").unwrap();
-    [5, 6, 7].into_iter().for_each(|hours_ago| push(&client, hours_ago, "line", 10));
+    client.try_run("retention set a --keep 1d --archive 1y").unwrap();
+    client.try_run("retention assign a --tenant default").unwrap();
+    [5, 6, 7].into_iter().for_each(|hours_ago| push_old_lines(&client, hours_ago, "line", 10));
     let has_all = || client.metric("logmesh_archive_waiting_bytes") == Some(0.0);
     let objects = eventually(LONG_TIMEOUT, "three uploads", || {
         Some(archived(directory.path())).filter(|objects| objects.len() == 3 && has_all())
@@ -84,8 +84,8 @@ fn objects_that_were_damaged_cut_or_lost_are_replaced_before_the_node_drops_its_
     fs::write(&objects[1].0, &objects[1].1.bytes()[..100]).unwrap();
     fs::remove_file(&objects[2].0).unwrap();
 
-    run(&client, "retention set a --keep 1h --yes").unwrap();
-    run(&client, "retention apply a --yes").unwrap();
+    client.try_run("retention set a --keep 1h --yes").unwrap();
+    client.try_run("retention apply a --yes").unwrap();
     wait_offloaded(&client, 3);
     assert_eq!((archived(directory.path()).len(), count(&client)), (3, (30, true)));
     assert!(client.metric("logmesh_archive_damaged_objects_total") > Some(0.0));
@@ -97,17 +97,17 @@ fn an_old_object_that_returns_after_an_erasure_is_erased_before_the_node_drops_i
     let directory = TempDir::new().unwrap();
     let mesh = start(1, directory.path());
     let client = mesh.client(0);
-    run(&client, "retention set a --keep 1d --archive 1y").unwrap();
-    run(&client, "retention assign a --tenant default").unwrap();
-    push(&client, 5, "hunter2", 10);
+    client.try_run("retention set a --keep 1d --archive 1y").unwrap();
+    client.try_run("retention assign a --tenant default").unwrap();
+    push_old_lines(&client, 5, "hunter2", 10);
     let (path, object) = eventually(LONG_TIMEOUT, "the upload", || archived(directory.path()).pop());
-    run(&client, r#"delete {app="a"}|="hunter2" --since 1d --now --yes"#).unwrap();
-    let is_done = || !run(&client, "delete --status").unwrap().contains("being erased");
+    client.try_run(r#"delete {app="a"}|="hunter2" --since 1d --now --yes"#).unwrap();
+    let is_done = || !client.try_run("delete --status").unwrap().contains("being erased");
     eventually(LONG_TIMEOUT, "the erasure ends", || is_done().then_some(()));
     fs::write(path, object.bytes()).unwrap();
 
-    run(&client, "retention set a --keep 1h --yes").unwrap();
-    run(&client, "retention apply a --yes").unwrap();
+    client.try_run("retention set a --keep 1h --yes").unwrap();
+    client.try_run("retention apply a --yes").unwrap();
     wait_offloaded(&client, 1);
     assert!(!archived(directory.path()).iter().any(|(_, object)| has_password(object)));
 }
@@ -116,7 +116,7 @@ fn an_old_object_that_returns_after_an_erasure_is_erased_before_the_node_drops_i
 fn wrong_settings_are_refused_without_showing_keys() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
-    assert!(run(&mesh.client(0), "retention set default --archive 1y").unwrap_err().contains("set archive.location"));
+    assert!(mesh.client(0).try_run("retention set default --archive 1y").unwrap_err().contains("set archive.location"));
     for (variable, value) in [("LOCATION", "s3://id:hunter2@logs/a"), ("ENDPOINT", "https://id:hunter2@localhost")] {
         let output = Command::new(binary()).arg("config").env(format!("LOGMESH_ARCHIVE_{variable}"), value).output();
         let output = output.unwrap();

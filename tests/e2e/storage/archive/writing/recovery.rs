@@ -10,7 +10,7 @@ use logmesh_runtime::snapshot::Snapshot;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{HOUR_NANOS, archived, count, has_password, push, run, start, wait_offloaded, wait_status};
+use super::{HOUR_NANOS, archived, count, has_password, push_old_lines, start, wait_offloaded, wait_status};
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, Weight, eventually, now_nanos};
 
 #[test]
@@ -18,14 +18,14 @@ fn an_old_backup_gets_the_term_the_hours_and_the_erasures_of_the_archive() {
     let (_turn, directory) = (Weight::Light.turn(), TempDir::new().unwrap());
     let [archive, backup] = ["archive", "backup"].map(|name| directory.path().join(name));
     drop(outdate(&archive, 1, |old| {
-        run(&old.client(0), &format!("backup --to {}", backup.display())).unwrap();
+        old.client(0).try_run(&format!("backup --to {}", backup.display())).unwrap();
     }));
 
     let (new, partial) = (start(2, &archive), start(1, &archive));
-    run(&partial.client(0), &format!("restore --from {} --records-only", backup.display())).unwrap();
+    partial.client(0).try_run(&format!("restore --from {} --records-only", backup.display())).unwrap();
     assert_eq!(count(&partial.client(0)), (10, true), "the archive's erasure applies");
-    run(&new.client(0), "retention set default --budget 1GiB --yes").unwrap();
-    run(&new.client(0), &format!("restore --from {} --yes", backup.display())).unwrap();
+    new.client(0).try_run("retention set default --budget 1GiB --yes").unwrap();
+    new.client(0).try_run(&format!("restore --from {} --yes", backup.display())).unwrap();
     assert_caught_up(&new);
     // The hour that the backup has whole stays on the nodes, and the two later ones are read in place.
     let window = now_nanos() / HOUR_NANOS;
@@ -58,7 +58,7 @@ fn a_mesh_that_was_rolled_back_gets_the_term_the_hours_and_the_erasures_of_the_a
     mesh.wait_met();
     mesh.wait_converged(LONG_TIMEOUT);
     assert!(!count(&mesh.client(0)).1, "the nodes cannot know what the archive has");
-    assert!(run(&mesh.client(0), "status --check").unwrap_err().contains("does not know yet which hours"));
+    assert!(mesh.client(0).try_run("status --check").unwrap_err().contains("does not know yet which hours"));
     fs::rename(&away, &archive).unwrap();
     for client in [mesh.client(0), mesh.client(1)] {
         eventually(LONG_TIMEOUT, "a complete answer", || count(&client).1.then_some(()));
@@ -79,25 +79,25 @@ fn a_backup_and_a_disk_from_before_the_archive_find_it() {
     let [archive, backup, disk] = ["archive", "backup", "disk"].map(|name| directory.path().join(name));
     let mut old = start(1, &archive);
     let (client, node) = (old.client(0), &mut old.nodes[0]);
-    push(&client, 5, "early", 10);
-    run(&client, &format!("backup --to {}", backup.display())).unwrap();
+    push_old_lines(&client, 5, "early", 10);
+    client.try_run(&format!("backup --to {}", backup.display())).unwrap();
     node.terminate();
     assert!(Command::new("cp").arg("-a").arg(&node.plan.data).arg(&disk).status().unwrap().success());
     node.restart();
-    run(&client, "retention set default --archive 1y").unwrap();
-    push(&client, 100, "later", 5);
+    client.try_run("retention set default --archive 1y").unwrap();
+    push_old_lines(&client, 100, "later", 5);
     wait_offloaded(&client, 1);
     node.kill9();
 
     let new = start(1, &archive);
-    run(&new.client(0), &format!("restore --from {}", backup.display())).unwrap();
+    new.client(0).try_run(&format!("restore --from {}", backup.display())).unwrap();
     assert_eq!(count(&new.client(0)), (15, true));
     fs::remove_dir_all(&node.plan.data).unwrap();
     fs::rename(&disk, &node.plan.data).unwrap();
     node.restart();
     assert_eq!(count(&client), (10, false));
     wait_status(&client, "restore from that location");
-    run(&client, &format!("restore --from {} --no-records --yes", archive.display())).unwrap();
+    client.try_run(&format!("restore --from {} --no-records --yes", archive.display())).unwrap();
     assert_eq!(count(&client), (15, true));
 }
 
@@ -105,10 +105,10 @@ fn a_backup_and_a_disk_from_before_the_archive_find_it() {
 fn a_lost_site_finds_the_hours_that_its_saved_register_lacks() {
     let (_turn, directory) = (Weight::Light.turn(), TempDir::new().unwrap());
     let (archive, old) = (directory.path(), start(1, directory.path()));
-    run(&old.client(0), "retention set default --archive 1y").unwrap();
+    old.client(0).try_run("retention set default --archive 1y").unwrap();
     wait_state(archive, |state| state.policies.get("retention/class/default").is_some());
     let early = Vec::from_iter(states(archive).into_iter().map(|path| (fs::read(&path).unwrap(), path)));
-    [100, 101, 102, 103].into_iter().for_each(|hours_ago| push(&old.client(0), hours_ago, "line", 5));
+    [100, 101, 102, 103].into_iter().for_each(|hours_ago| push_old_lines(&old.client(0), hours_ago, "line", 5));
     wait_offloaded(&old.client(0), 4);
     wait_state(archive, |state| logmesh_protocol::archive::registered(&state.policies).len() == 4);
     drop(old);
@@ -120,14 +120,14 @@ fn a_lost_site_finds_the_hours_that_its_saved_register_lacks() {
     }
     assert!(verify(archive).unwrap_err().contains("the register in the archive lacks 4 of its hours"));
     let new = start(1, archive);
-    run(&new.client(0), &format!("restore --from {} --since 2d --yes", archive.display())).unwrap();
+    new.client(0).try_run(&format!("restore --from {} --since 2d --yes", archive.display())).unwrap();
     assert_eq!(count(&new.client(0)), (20, true));
     verify(archive).unwrap();
     assert_eq!(new.client(0).json("/logmesh/v1/status")["archive"]["problems"], json!([]));
     drop(new);
 
     let newer = start(1, archive);
-    let said = run(&newer.client(0), &format!("restore --from {} --yes", archive.display())).unwrap();
+    let said = newer.client(0).try_run(&format!("restore --from {} --yes", archive.display())).unwrap();
     assert_eq!(count(&newer.client(0)), (20, true));
     assert_eq!(segments_older_than(&newer.client(0), 24), 0, "registered hours stay in place: {said}");
 }
@@ -136,11 +136,11 @@ fn a_lost_site_finds_the_hours_that_its_saved_register_lacks() {
 fn only_a_confirmed_takeover_changes_the_archive_and_it_locks_out_the_old_mesh() {
     let (_turn, directory) = (Weight::Light.turn(), TempDir::new().unwrap());
     let (archive, production) = (directory.path(), start(1, directory.path()));
-    run(&production.client(0), "retention set default --archive 1y").unwrap();
-    push(&production.client(0), 100, "hunter2", 5);
+    production.client(0).try_run("retention set default --archive 1y").unwrap();
+    push_old_lines(&production.client(0), 100, "hunter2", 5);
     wait_offloaded(&production.client(0), 1);
     let restore =
-        |mesh: &Mesh, flags: &str| run(&mesh.client(0), &format!("restore --from {}{flags}", archive.display()));
+        |mesh: &Mesh, flags: &str| mesh.client(0).try_run(&format!("restore --from {}{flags}", archive.display()));
 
     let (script, drill) = (start(1, archive), start(1, archive));
     assert!(restore(&script, "").unwrap().contains("does not take over the archive"));
@@ -150,10 +150,10 @@ fn only_a_confirmed_takeover_changes_the_archive_and_it_locks_out_the_old_mesh()
     assert!(!restore(&drill, " --yes").unwrap().contains("takes over"));
     assert_eq!(drill.client(0).json("/logmesh/v1/status")["archive"]["problems"], json!([]));
     assert_eq!([count(&script.client(0)), count(&drill.client(0))], [(5, true); 2]);
-    run(&drill.client(0), ERASE).unwrap();
-    push(&drill.client(0), 200, "practice", 1);
+    drill.client(0).try_run(ERASE).unwrap();
+    push_old_lines(&drill.client(0), 200, "practice", 1);
     // Production needs longer for this than the drill would for its erasure and its upload.
-    push(&production.client(0), 101, "later", 2);
+    push_old_lines(&production.client(0), 101, "later", 2);
     wait_offloaded(&production.client(0), 2);
     assert_eq!(Vec::from_iter(archived(archive).iter().map(|(_, object)| has_password(object))), [false, true]);
     assert_eq!(count(&production.client(0)), (7, true));
@@ -161,7 +161,7 @@ fn only_a_confirmed_takeover_changes_the_archive_and_it_locks_out_the_old_mesh()
     assert!(restore(&script, " --no-records --yes").unwrap().contains("locks out"));
     assert_eq!((count(&script.client(0)), count(&production.client(0))), ((7, true), (0, false)));
     wait_status(&production.client(0), "another mesh has taken over");
-    push(&script.client(0), 102, "new", 1);
+    push_old_lines(&script.client(0), 102, "new", 1);
     eventually(LONG_TIMEOUT, "the new owner uploads", || (archived(archive).len() == 3).then_some(()));
     restore(&production, " --no-records --yes").unwrap();
     assert_eq!(count(&production.client(0)), (8, true));
@@ -172,16 +172,16 @@ fn an_archive_that_begins_again_gets_the_state_before_any_records() {
     let (_turn, directory) = (Weight::Light.turn(), TempDir::new().unwrap());
     let (archive, lost) = (directory.path().join("archive"), directory.path().join("lost"));
     let mesh = start(1, &archive);
-    run(&mesh.client(0), "retention set default --archive 1y").unwrap();
-    push(&mesh.client(0), 2, "hunter2", 1);
+    mesh.client(0).try_run("retention set default --archive 1y").unwrap();
+    push_old_lines(&mesh.client(0), 2, "hunter2", 1);
     eventually(LONG_TIMEOUT, "the first upload", || archived(&archive).pop());
-    run(&mesh.client(0), r#"delete {app="a"}|="hunter2" --since 30d --yes"#).unwrap();
+    mesh.client(0).try_run(r#"delete {app="a"}|="hunter2" --since 30d --yes"#).unwrap();
     wait_state(&archive, |state| state.deletions.rows().count() == 1);
 
     fs::rename(&archive, &lost).unwrap();
     fs::create_dir_all(archive.join("v1")).unwrap();
     fs::copy(lost.join("v1/archive-id"), archive.join("v1/archive-id")).unwrap();
-    push(&mesh.client(0), 3, "hunter2", 5);
+    push_old_lines(&mesh.client(0), 3, "hunter2", 5);
     eventually(LONG_TIMEOUT, "the upload", || archived(&archive).pop());
     drop(mesh);
     assert!(newest_state(&archive).is_some_and(|state| state.deletions.rows().count() == 1));
@@ -195,7 +195,7 @@ fn a_preview_tells_of_records_that_only_the_archive_has() {
     let (_turn, directory) = (Weight::Light.turn(), TempDir::new().unwrap());
     let mut mesh = start(1, directory.path());
     let client = mesh.client(0);
-    run(&client, "retention set default --archive 1y").unwrap();
+    client.try_run("retention set default --archive 1y").unwrap();
     let values = json!([[(now_nanos() - 300 * HOUR_NANOS).to_string(), "line"]]);
     let body = json!({ "streams": [{ "stream": { "app": "a" }, "values": values }] }).to_string();
     let headers = [("content-type", "application/json"), ("x-scope-orgid", "shop")];
@@ -204,7 +204,7 @@ fn a_preview_tells_of_records_that_only_the_archive_has() {
     mesh.nodes[0].terminate();
     mesh.nodes[0].restart();
     assert_eq!(count(&client), (0, true));
-    let preview = run(&client, "retention set default --archive 7d --dry-run").unwrap();
+    let preview = client.try_run("retention set default --archive 7d --dry-run").unwrap();
     assert!(preview.contains("the archive has records of this time (1 of its hours)"), "{preview}");
 }
 
@@ -213,14 +213,14 @@ fn a_preview_tells_of_records_that_only_the_archive_has() {
 fn outdate(archive: &Path, nodes: usize, save: impl FnOnce(&mut Mesh)) -> Mesh {
     let mut mesh = start(nodes, archive);
     let client = mesh.client(0);
-    run(&client, "retention set default --archive 7d").unwrap();
-    push(&client, 5, "hunter2", 5);
-    push(&client, 5, "early", 10);
+    client.try_run("retention set default --archive 7d").unwrap();
+    push_old_lines(&client, 5, "hunter2", 5);
+    push_old_lines(&client, 5, "early", 10);
     save(&mut mesh);
-    run(&client, "retention set default --archive 10y").unwrap();
-    push(&client, 300, "beyond the old term", 20);
-    push(&client, 3, "still on the nodes", 30);
-    run(&client, ERASE).unwrap();
+    client.try_run("retention set default --archive 10y").unwrap();
+    push_old_lines(&client, 300, "beyond the old term", 20);
+    push_old_lines(&client, 3, "still on the nodes", 30);
+    client.try_run(ERASE).unwrap();
     wait_offloaded(&client, 1);
     wait_state(archive, |state| state.deletions.rows().any(Deletion::is_erasure));
     eventually(LONG_TIMEOUT, "the last upload", || {
@@ -232,7 +232,7 @@ fn outdate(archive: &Path, nodes: usize, save: impl FnOnce(&mut Mesh)) -> Mesh {
 
 fn assert_caught_up(mesh: &Mesh) {
     for client in mesh.nodes.iter().map(|node| node.client()) {
-        let listed = run(&client, "retention list").unwrap();
+        let listed = client.try_run("retention list").unwrap();
         assert!(listed.contains("3650d") && !listed.contains("changes to"), "{listed}");
         assert_eq!(count(&client), (60, true));
     }
