@@ -5,54 +5,49 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Returns a Python interpreter with the packages in [`PYTHON`].
+/// Returns a Python interpreter with the packages in `pins/senders.txt`.
 pub fn python() -> PathBuf {
-    pip("clients-python", PYTHON)
+    pinned("clients-python", include_str!("pins/senders.txt"))
 }
 
 /// Like [`python`], with an SMTP server.
 pub fn smtp() -> PathBuf {
-    pip("clients-smtp", &["aiosmtpd==1.4.6"])
+    pinned("clients-smtp", include_str!("pins/smtp.txt"))
 }
 
 /// Returns a Python interpreter with exactly these packages, in an installation of this name.
 pub fn pip(name: &str, packages: &[&str]) -> PathBuf {
     let directory = install(name, packages, |directory| {
-        run(
+        run_installer(
             Command::new("python3").args(["-m", "venv", "--clear"]).arg(directory),
             "install python3-venv (deploy/setup.sh tests)",
         );
         let pip = ["-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check"];
         let mut python = Command::new(directory.join("bin/python"));
-        run(python.args(pip).args(packages), "is PyPI, or pip's configured mirror, reachable?");
+        run_installer(python.args(pip).args(packages), "is PyPI, or pip's configured mirror, reachable?");
     });
     directory.join("bin/python")
 }
 
-/// Returns a directory whose `node_modules` contain the packages in [`NODE`]. Scripts must be in this directory to use
-/// them.
+/// Returns a directory whose `node_modules` contain the packages in `pins/package.json`: loggers, the driver of Chromium,
+/// a provider of OpenID Connect, Grafana's grammar, and a client for assistants. Scripts must be in this directory to use them.
 pub fn node() -> PathBuf {
-    npm("clients-node", NODE)
-}
-
-/// Like [`node`], with the packages in [`BROWSER`].
-pub fn browser() -> PathBuf {
-    npm("clients-browser", BROWSER)
-}
-
-/// Like [`node`], with the grammar of Grafana's editor.
-pub fn lezer() -> PathBuf {
-    npm("clients-lezer", &["@grafana/lezer-logql@0.3.0", "@lezer/lr@1.4.14"])
+    let files = [include_str!("pins/package.json"), include_str!("pins/package-lock.json")];
+    install("clients-npm", &files, |directory| {
+        for (name, text) in ["package.json", "package-lock.json"].into_iter().zip(files) {
+            fs::write(directory.join(name), text).expect("the directory of the tests can be written");
+        }
+        let npm = ["ci", "--ignore-scripts", "--loglevel=error", "--no-audit", "--no-fund"];
+        run_installer(
+            Command::new("npm").args(npm).current_dir(directory),
+            "install nodejs and npm (deploy/setup.sh tests); is the npm registry, or npm's configured mirror, reachable?",
+        );
+    })
 }
 
 /// Like [`python`], with the official client for the Model Context Protocol. It also brings a validator for JSON Schema.
 pub fn mcp_python() -> PathBuf {
-    pip("clients-mcp-python", &["mcp==2.3.0"])
-}
-
-/// Like [`node`], with the official client for the Model Context Protocol.
-pub fn mcp_node() -> PathBuf {
-    npm("clients-mcp-node", &["@modelcontextprotocol/sdk@1.32.2"])
+    pinned("clients-mcp-python", include_str!("pins/mcp.txt"))
 }
 
 /// Returns a directory with the files of the packages in [`RSYSLOG`].
@@ -70,7 +65,7 @@ pub fn syslog_ng() -> PathBuf {
             exec "$root/usr/sbin/syslog-ng" --module-path "$root"/usr/lib/syslog-ng/[0-9]* "$@""#;
         // A file that this process writes cannot be executed while a child of another test has inherited it.
         let write = ["-ec", r#"printf '%s\n' "$0" >syslog-ng; chmod +x syslog-ng"#, script];
-        run(Command::new("sh").args(write).current_dir(directory), "is the target directory writable?");
+        run_installer(Command::new("sh").args(write).current_dir(directory), "is the target directory writable?");
     });
     directory.join("syslog-ng")
 }
@@ -85,17 +80,15 @@ fn unpack(directory: &Path, packages: &[&str]) {
         download "$@" || { apt-get update; download "$@"; }
         for package in *.deb; do dpkg --extract "$package" .; rm "$package"; done"#;
     let mut shell = Command::new("sh");
-    run(shell.args(["-ec", script, "sh"]).args(packages).current_dir(directory), "run apt-get update as root");
+    run_installer(
+        shell.args(["-ec", script, "sh"]).args(packages).current_dir(directory),
+        "run apt-get update as root",
+    );
 }
 
-fn npm(name: &str, packages: &[&str]) -> PathBuf {
-    install(name, packages, |directory| {
-        let npm = ["install", "--silent", "--no-audit", "--no-fund", "--no-package-lock", "--prefix"];
-        run(
-            Command::new("npm").args(npm).arg(directory).args(packages),
-            "install nodejs and npm (deploy/setup.sh tests); is the npm registry, or npm's configured mirror, reachable?",
-        );
-    })
+/// Like [`pip`], with the text of a file in `pins/`.
+pub(crate) fn pinned(name: &str, requirements: &str) -> PathBuf {
+    pip(name, &Vec::from_iter(requirements.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))))
 }
 
 /// Returns the directory of an installation. Calls `fill` unless it already contains exactly these packages.
@@ -112,7 +105,7 @@ fn install(name: &str, packages: &[&str], fill: impl FnOnce(&Path)) -> PathBuf {
     directory
 }
 
-fn run(command: &mut Command, hint: &str) {
+fn run_installer(command: &mut Command, hint: &str) {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?} does not start ({error}): {hint}"));
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "cannot install a client for this test: {hint}\n{command:?}: {errors}");
@@ -120,25 +113,7 @@ fn run(command: &mut Command, hint: &str) {
 
 /// Name of the file that lists the installed packages.
 const MARK: &str = "installed";
-/// The OpenTelemetry SDK with its exporters, a client for each of the other protocols, and a WebSocket client.
-const PYTHON: &[&str] = &[
-    "opentelemetry-sdk==1.45.2",
-    "opentelemetry-exporter-otlp-proto-http==1.45.2",
-    "opentelemetry-exporter-otlp-proto-grpc==1.45.2",
-    "cloudevents==2.2.0",
-    "elasticsearch==9.5.1",
-    "fluent-logger==0.11.1",
-    "pygelf==0.4.3",
-    "python-logging-loki==0.3.1",
-    "websockets==17.4",
-];
-/// Two loggers for Node.js and their transports for Loki. pino sends JSON, and winston sends protobuf. The last
-/// package sends Fluent Forward.
-const NODE: &[&str] =
-    &["pino@10.4.0", "pino-loki@3.0.0", "winston@3.19.0", "winston-loki@6.1.7", "@fluent-org/logger@1.0.10"];
 /// rsyslog with its modules and its own libraries.
 const RSYSLOG: &[&str] = &["rsyslog", "rsyslog-gnutls", "rsyslog-elasticsearch", "libestr0", "libfastjson4"];
 /// syslog-ng with its module for HTTP.
 const SYSLOG_NG: &[&str] = &["syslog-ng-core", "syslog-ng-mod-http"];
-/// Drives Debian's Chromium, checks the page's accessibility, and signs people in.
-const BROWSER: &[&str] = &["playwright-core@1.66.1", "axe-core@4.14.1", "oidc-provider@8.8.1"];

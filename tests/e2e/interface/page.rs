@@ -232,7 +232,7 @@ fn run_script(name: &str, mesh: &mut Mesh) {
 
 /// Copies all scripts to the directory of their packages, because Node.js looks for packages next to a script.
 fn copy_scripts() -> PathBuf {
-    let directory = installed::browser();
+    let directory = installed::node();
     let scripts = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/e2e/interface/page"));
     for script in scripts.expect("the scripts are there") {
         let script = script.expect("a directory can be listed");

@@ -26,7 +26,7 @@ fn the_python_client_finds_the_cause_of_the_outage_over_both_transports() {
 fn the_typescript_client_calls_all_tools_over_both_transports() {
     let _turn = Weight::Heavy.turn();
     // Node.js looks for packages next to a script.
-    let script = installed::mcp_node().join("client.mjs");
+    let script = installed::node().join("client.mjs");
     fs::copy(repository("tests/e2e/query/assistants/client.mjs"), &script).unwrap();
     run_with_the_demo(Command::new("node").arg(script));
 }

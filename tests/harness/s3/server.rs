@@ -54,7 +54,7 @@ fn moto(address: SocketAddr) -> Vec<String> {
         address.ip(),
         address.port()
     );
-    vec![installed::pip("s3-python", MOTO).display().to_string(), "-c".into(), script]
+    vec![installed::pinned("s3-python", include_str!("../pins/s3.txt")).display().to_string(), "-c".into(), script]
 }
 
 fn seaweedfs(address: SocketAddr, directory: &Path) -> Vec<String> {
@@ -92,6 +92,3 @@ fn create_bucket(address: SocketAddr, name: &str) -> bool {
 
 pub(super) const KEY_ID: &str = "LOGMESHTESTKEYID";
 pub(super) const SECRET: &str = "secret/of+the-tests";
-
-/// moto with the parts that its S3 server needs. The extra `server` would install those of all other services.
-const MOTO: &[&str] = &["moto[s3]==5.2.7", "boto3==1.45.8", "flask==3.1.3", "flask-cors==6.0.5", "werkzeug==3.1.9"];

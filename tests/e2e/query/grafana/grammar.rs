@@ -54,7 +54,7 @@ fn accepted(queries: Value) -> Vec<bool> {
         const accepts = query => !parser.parse(query).toString().includes("⚠");
         console.log(JSON.stringify(JSON.parse(process.argv[1]).map(accepts)));"#;
     let mut node = Command::new("node");
-    let output = node.args(["-e", script, &queries.to_string()]).current_dir(installed::lezer()).output().unwrap();
+    let output = node.args(["-e", script, &queries.to_string()]).current_dir(installed::node()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }

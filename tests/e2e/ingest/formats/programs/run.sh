@@ -10,7 +10,7 @@ install_libraries() {
     cp "$here"/{loggers.*,Loggers.java,pom.xml,log*.xml} .
     [[ -x python/bin/python ]] || python3 -m venv python
     python/bin/python -m pip install --quiet --no-compile --disable-pip-version-check loguru==0.7.3 structlog==25.4.0
-    npm install --silent --no-audit --no-fund --no-package-lock --prefix . pino@10.4.0 winston@3.19.0 bunyan@1.8.15 --omit=optional
+    npm install --ignore-scripts --silent --no-audit --no-fund --no-package-lock --prefix . pino@10.4.0 winston@3.19.0 bunyan@1.8.15 --omit=optional
     [[ -d jars ]] || mvn --quiet --batch-mode dependency:copy-dependencies -DoutputDirectory=jars
     [[ -f go.mod ]] || go mod init shop
     go get go.uber.org/zap@v1.27.0 k8s.io/klog/v2@v2.130.1 github.com/sirupsen/logrus@v1.9.3 github.com/rs/zerolog@v1.34.0
