@@ -201,15 +201,14 @@ impl Node {
 
     /// Sends a signal, such as `STOP`.
     pub fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([format!("-{name}"), self.pid().to_string()]).status();
-        assert!(sent.expect("kill is there").success(), "{} gets SIG{name}", self.plan.name);
+        // The shell has this command built in. The program of the same name needs a package.
+        let sent = Command::new("sh").args(["-c", &format!("kill -{name} {}", self.pid())]).status();
+        assert!(sent.expect("sh is there").success(), "{} gets SIG{name}", self.plan.name);
     }
 
     /// Sends SIGTERM and waits until the process exits.
     pub fn terminate(&mut self) -> ExitStatus {
-        let pid = self.pid().to_string();
-        let sent = Command::new("kill").args(["-TERM", &pid]).status().expect("kill is there");
-        assert!(sent.success(), "SIGTERM reaches {}", self.plan.name);
+        self.signal("TERM");
         self.wait_exit(Duration::from_secs(60))
     }
 

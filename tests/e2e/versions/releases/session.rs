@@ -1,6 +1,6 @@
 //! A node with the data of a release, and the calls that act on it.
 //!
-//! All processes run with a clock that `libfaketime` sets to the day of the records. Therefore no record or token ever
+//! All processes run with a clock that is set to the day of the records. Therefore no record or token ever
 //! expires, whenever the tests run.
 //!
 //! In addition to those of [`super::call`], there are these calls:
@@ -27,9 +27,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::call::{self, Outcome};
-use crate::harness::{LONG_TIMEOUT, Node, NodePlan, eventually, free_address};
+use crate::harness::{LONG_TIMEOUT, Node, NodePlan, eventually, free_address, shifted_clock};
 use crate::ingest::forwarders::harness::{start_forwarder, url_of};
-use crate::mesh::clocks::faketime;
 
 /// The node `a` and its peers.
 pub(super) struct Session {
@@ -274,10 +273,8 @@ impl Drop for Session {
 
 /// Returns the variables that start the clock of a process in this minute after noon.
 fn clock(minute: u32) -> Vec<(String, String)> {
-    let (library, start) = (faketime().display().to_string(), format!("@{DAY} 12:{minute:02}:00"));
-    let variables =
-        [("LD_PRELOAD", &*library), ("FAKETIME", &start), ("FAKETIME_DONT_FAKE_MONOTONIC", "1"), ("TZ", "UTC")];
-    variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+    let start: jiff::Timestamp = format!("{DAY}T12:{minute:02}:00Z").parse().unwrap();
+    [shifted_clock(start.as_second()), vec![("TZ".to_owned(), "UTC".to_owned())]].concat()
 }
 
 /// The day of all samples. It is long ago, so that every run shows that the tests do not depend on the real date.
