@@ -36,6 +36,7 @@ fn crates_depend_only_on_listed_crates() {
             let may_use = |name: &str| name == last_name(path) || allowed.contains(&name);
             let mut others = dependencies(&manifest, section);
             others.retain(|name| name.strip_prefix("logmesh-").is_some_and(|name| !may_use(name)));
+            assert!(!manifest.contains("\nlogmesh = "), "{path} must not depend on the server");
             assert!(others.is_empty(), "{path} depends on {others:?}");
         }
     }
@@ -82,14 +83,13 @@ fn all_modules_of_the_node_are_checked() {
 }
 
 #[test]
-fn only_listed_modules_of_the_server_use_queries_and_alerts() {
-    for (module, _) in SERVER_MODULES {
-        for (name, _) in UPPER_CRATES.iter().filter(|(_, users)| !users.contains(module)) {
-            for file in module_files("node/src", module) {
-                assert!(!uses(&read_path(&file), name), "{} must not use {name}", file.display());
-            }
-        }
-    }
+fn the_server_stays_small() {
+    let lines: usize = sources(&root().join("node/src")).iter().map(|file| read_path(file).lines().count()).sum();
+    assert!(
+        lines <= SERVER_LINES_MAX,
+        "node/src has {lines} lines, more than {SERVER_LINES_MAX}. It is only for handlers and the shell. Move what takes logs in \
+         to node/intake, credentials to node/access, shared objects and backups to node/admin, and queries to node/query"
+    );
 }
 
 #[test]
@@ -102,8 +102,8 @@ fn only_the_server_knows_http() {
 
 #[test]
 fn background_jobs_are_supervised() {
-    let directories = ["node/src", "node/api/src", "node/runtime/src", "node/query/src", "node/alerts/src"];
-    for file in directories.iter().flat_map(|directory| sources(&root().join(directory))) {
+    let directories = ["", "api", "runtime", "query", "alerts", "access", "intake", "admin"];
+    for file in directories.iter().flat_map(|directory| sources(&root().join("node").join(directory).join("src"))) {
         let (text, name) = (read_path(&file), within("node", &file));
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         let spawns =
@@ -113,7 +113,7 @@ fn background_jobs_are_supervised() {
     }
 }
 
-/// `node/cli/output.rs` keeps control characters from terminals.
+/// `node/cli/src/output.rs` keeps control characters from terminals.
 #[test]
 fn commands_print_only_through_their_streams() {
     for file in sources(&root().join("node/cli")).iter().filter(|file| !file.ends_with("output.rs")) {
@@ -331,6 +331,45 @@ const CRATES: Uses = &[
     ),
     ("node/alerts", &["analysis", "api", "experiment", "logql", "protocol", "query", "runtime", "store", "template"]),
     ("node/mcp", &["analysis", "api", "base", "logql"]),
+    ("node/access", &["api", "ingest", "logql", "protocol", "runtime"]),
+    (
+        "node/intake",
+        &["access", "analysis", "api", "collect", "ingest", "kubernetes", "logql", "protocol", "runtime", "store"],
+    ),
+    (
+        "node/admin",
+        &[
+            "access", "alerts", "analysis", "api", "bucket", "gossip", "ingest", "intake", "logql", "net", "protocol",
+            "query", "runtime", "store",
+        ],
+    ),
+    (
+        "node/cli",
+        &[
+            "access",
+            "alerts",
+            "analysis",
+            "api",
+            "bucket",
+            "collect",
+            "experiment",
+            "export",
+            "generate",
+            "gossip",
+            "ingest",
+            "intake",
+            "logql",
+            "mcp",
+            "protocol",
+            "runtime",
+            "store",
+            "template",
+        ],
+    ),
+    (
+        "tests",
+        &["api", "base", "bucket", "collect", "export", "ingest", "logql", "protocol", "runtime", "store", "template"],
+    ),
 ];
 
 /// The crates whose modules have an order.
@@ -341,6 +380,7 @@ const RUNTIME_MODULES: Uses = &[
     ("clock", &[]),
     ("facts", &[]),
     ("jobs", &[]),
+    ("signals", &[]),
     ("snapshot", &[]),
     ("stages", &[]),
     ("user_work", &[]),
@@ -356,48 +396,10 @@ const RUNTIME_MODULES: Uses = &[
     ("limits", &["budget", "config", "metrics", "policies"]),
 ];
 
-const SERVER_MODULES: Uses = &[
-    ("auth", &[]),
-    ("rules", &[]),
-    ("views", &[]),
-    ("dashboards", &["auth", "views"]),
-    ("checkpoint", &[]),
-    ("forwarders", &["auth", "checkpoint", "rules"]),
-    ("forwarding", &["checkpoint", "rules"]),
-    ("quotes", &["auth", "dashboards", "forwarders", "rules", "views"]),
-    ("archive", &["quotes"]),
-    ("intake", &["forwarding", "rules"]),
-    ("listen", &["intake"]),
-    ("app", &["auth", "forwarders", "forwarding", "intake"]),
-    ("changes", &["app", "rules"]),
-    ("transfer", &["app", "archive", "auth", "changes", "forwarders", "rules"]),
-    (
-        "http",
-        &[
-            "app",
-            "auth",
-            "changes",
-            "dashboards",
-            "forwarders",
-            "forwarding",
-            "intake",
-            "quotes",
-            "rules",
-            "transfer",
-            "views",
-        ],
-    ),
-    (
-        "shell",
-        &["app", "archive", "auth", "forwarders", "forwarding", "intake", "listen", "quotes", "rules", "transfer"],
-    ),
-];
+const SERVER_MODULES: Uses = &[("app", &[]), ("http", &["app"]), ("shell", &["app"]), ("main", &[])];
 
-/// Crates that only some modules of the server may use, each with these modules.
-const UPPER_CRATES: &[(&str, &[&str])] = &[
-    ("logmesh_query", &["app", "archive", "changes", "http", "quotes", "shell", "transfer"]),
-    ("logmesh_alerts", &["app", "http", "quotes", "shell"]),
-];
+/// Maximum lines of Rust in `node/src`.
+const SERVER_LINES_MAX: usize = 21_200;
 
 /// The only file that may import `http`. Everything else, and so every background job, works without it.
 const STARTS_HTTP: &str = "shell/server.rs";
@@ -409,7 +411,7 @@ const SPAWNS_TASKS: &[&str] = &[
     "query/src/matching.rs",
     "query/src/tail.rs",
     "query/src/workers.rs",
-    "src/forwarding/link.rs",
+    "intake/src/forwarding/link.rs",
     "src/http",
     "src/shell/cluster_events.rs",
     "src/shell/perform.rs",

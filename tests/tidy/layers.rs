@@ -150,7 +150,15 @@ const CRATES: &[Layered] = &[
         shared_types: &["Coordinator", "Local", "QueryService", "ScanResults"],
         methods_min: 80,
     },
+    Layered { path: "node/access", layers: ACCESS, shared_types: &[], methods_min: 0 },
+    Layered { path: "node/intake", layers: INTAKE, shared_types: &[], methods_min: 0 },
+    Layered { path: "node/admin", layers: ADMIN, shared_types: &[], methods_min: 0 },
 ];
+
+const ACCESS: Layers = &[("rights", "failures grant lost"), ("credentials", "token files oidc")];
+const INTAKE: Layers =
+    &[("basics", "checkpoint rules"), ("forwarders", "forwarders forwarding"), ("entrances", "intake listen")];
+const ADMIN: Layers = &[("state", "views dashboards quotes archive services"), ("work", "changes transfer jobs")];
 
 const STORE: Layers = &[
     ("basics", "settings cores reads stats keys options directory disk error"),

@@ -11,8 +11,8 @@ use thiserror::Error;
 use tokio::task::block_in_place;
 use tracing::{info, warn};
 
-use super::grant::parse_entry;
-use super::{Grant, StoredToken, Token};
+use super::grant::{Grant, parse_entry};
+use super::token::{StoredToken, Token};
 
 /// All such tokens. Cheap to clone.
 #[derive(Clone)]

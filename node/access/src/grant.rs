@@ -10,8 +10,7 @@ use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::config::check_tenant;
 use logmesh_runtime::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
 use serde::{Deserialize, Serialize};
-
-use super::Denied;
+use thiserror::Error;
 
 /// The rights of a client. Unknown fields are refused, because a later release may use them to restrict a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +69,20 @@ pub enum Rule {
     AnyToken,
     /// Clients with this right.
     Needs(Right),
+}
+
+/// Why a client is not let in.
+#[derive(Debug, Error)]
+pub enum Denied {
+    /// The credential is not valid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The credential is valid, but lacks a right.
+    #[error("{0}")]
+    Forbidden(String),
+    /// The credential cannot be checked now. It may be valid.
+    #[error("{0}")]
+    Unavailable(String),
 }
 
 impl Grant {

@@ -13,11 +13,10 @@ use std::time::Instant;
 
 use logmesh_runtime::recorder::Recorder;
 use parking_lot::Mutex;
-use thiserror::Error;
 
 pub use self::failures::{FAILURES_MAX, PERIOD};
 pub use self::files::{TokenFileError, TokenFiles};
-pub use self::grant::{Grant, Right, Rule, Tenants, read_selector};
+pub use self::grant::{Denied, Grant, Right, Rule, Tenants, read_selector};
 pub use self::oidc::{Exchange, Oidc, OidcError};
 pub use self::token::{StoredToken, TOKEN_ROWS, Token};
 
@@ -50,20 +49,6 @@ impl Auth {
             audit,
         }
     }
-}
-
-/// Why a client is not let in.
-#[derive(Debug, Error)]
-pub enum Denied {
-    /// The credential is not valid.
-    #[error("{0}")]
-    Invalid(String),
-    /// The credential is valid, but lacks a right.
-    #[error("{0}")]
-    Forbidden(String),
-    /// The credential cannot be checked now. It may be valid.
-    #[error("{0}")]
-    Unavailable(String),
 }
 
 /// The file in the data directory that contains the admin token.

@@ -23,7 +23,7 @@ use self::keys::Keys;
 pub use self::provider::Exchange;
 use self::provider::{Provider, ProviderError, Tokens};
 use self::roles::Roles;
-use super::{Denied, Grant, Rule};
+use super::grant::{Denied, Grant, Rule};
 
 /// Verifies the tokens of one provider.
 pub struct Oidc {

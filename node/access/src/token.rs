@@ -2,7 +2,7 @@
 
 use data_encoding::HEXLOWER;
 
-use super::Grant;
+use super::grant::Grant;
 
 /// A token as a client sends it: `lm_ID_SECRET`. The id is public. Has no `Debug`, so that it cannot be logged.
 pub struct Token(String);

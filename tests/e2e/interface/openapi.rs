@@ -28,7 +28,7 @@ fn every_route_is_described_with_its_methods_and_rights() {
         let pattern = variable.replace_all(path, if path.contains('*') { ".+" } else { "[^/]+" });
         let pattern = Regex::new(&format!("^{pattern}$")).unwrap();
         let described = || all.iter().filter(|(path, ..)| pattern.is_match(path));
-        let advice = format!("describe {path} in node/src/http/openapi/");
+        let advice = format!("describe {path} in node/src/http/routes/");
         assert_eq!(BTreeSet::from_iter(described().map(|(_, method, _)| *method)), methods, "{advice}");
         let rights = routes.as_array().unwrap().iter().filter(|route| route["path"] == path);
         let rights = BTreeSet::from_iter(rights.map(|route| route["right"].as_str()));

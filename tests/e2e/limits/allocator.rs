@@ -1,4 +1,4 @@
-//! Checks that the program runs with the allocator's settings of `node/cli/allocator.c`.
+//! Checks that the program runs with the allocator's settings of `node/src/allocator.c`.
 
 use std::process::Command;
 

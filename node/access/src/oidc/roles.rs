@@ -6,8 +6,7 @@ use std::iter::once;
 use logmesh_api::hosts::ALL_TENANTS as ALL;
 use logmesh_logql::{MatchOp, Matcher, Selector, parse_selector};
 
-use crate::grant::parse_entry;
-use crate::{Grant, Right, Rule, Tenants};
+use crate::grant::{Grant, Right, Rule, Tenants, parse_entry};
 
 /// The entries of `oidc.grants`. The name of each is its value of the claim.
 pub(super) struct Roles(Vec<Grant>);
