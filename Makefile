@@ -11,33 +11,46 @@ BINARY :=
 # The binary for the tests that are scripts.
 TESTED := $(or $(BINARY),$(LOGMESH_TEST_BINARY),$(LOGMESH))
 BUILD_TESTED := $(if $(BINARY)$(LOGMESH_TEST_BINARY),,build)
+# The messages of Cargo that name the test binaries.
+BUILT_TESTS := $(TARGET)/tmp/tests.json
 
-## Try it
+.DEFAULT_GOAL := help
 
-help: ## list these commands
-	@awk -F ':.* ## ' '/^## / { print gap substr($$0, 4); gap = "\n" } \
-		/^[a-z][a-z0-9-]*:.* ## / { printf "  make %-22s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+## Every day
 
 demo: build ## start three nodes, send logs, kill one, query, repair (DEMO_ONCE=1: stop at the end)
 	@LOGMESH=$(abspath $(LOGMESH)) bash deploy/demo/run.sh
 
-example-ranking: $(BUILD_TESTED) ## train a model on its logs, roll it out, and roll a bad version back (ARGS=--short)
-	bash deploy/examples/ranking/run.sh --logmesh "$(TESTED)" $(ARGS)
-
-sim: setup ## run the simulator (ARGS=--help lists its commands)
-	cargo run -p logmesh-sim -- $(ARGS)
-
-## Build
-
-setup: ## install missing build tools (Debian and Ubuntu)
-	@bash deploy/setup.sh
-
 # Selecting a test gives the dependencies the same features as in `make test`, so that they are compiled only once.
+# tests/harness/binary.rs runs the same command.
 build: setup ## build target/debug/logmesh
 	cargo build --workspace --bin logmesh --test tidy
 
-release: setup ## build target/release/logmesh
-	cargo build --release --locked -p logmesh
+test: build-tests ## run the unit tests and the main end-to-end tests, in minutes and without root
+	@bash tests/make/run.sh first $(BUILT_TESTS) "$(TESTED)"
+
+test-all: setup-tests build-tests ## run all tests, with browsers, real senders and namespaces (installs packages; needs root)
+	@bash tests/make/run.sh all $(BUILT_TESTS) "$(TESTED)"
+
+e2e: setup ## build the node, and run the end-to-end tests whose names contain TEST (ARGS=--nocapture)
+	$(E2E_DEBUG) -- $(or $(TEST),$(error name a test or a module, as in TEST=reads::)) $(ARGS)
+
+tidy: setup ## check the structure of the code, and all documents
+	cargo test --workspace --test tidy
+
+# The features of the tests let the documentation reuse the dependencies that clippy has checked.
+DOC := RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --features tokio/test-util,logmesh-store/damage
+
+lint: setup ## check formatting, clippy and documentation
+	cargo fmt --all --check
+	cargo clippy --workspace --all-targets -- -D warnings
+	$(DOC) --document-private-items
+	$(DOC) --bin logmesh
+
+lint-scripts: ## run ShellCheck, Ruff, mypy, ESLint and tsc on the files that .ci/lint/exempt.txt does not list
+	@bash deploy/setup.sh lint
+	bash .ci/lint/run.sh
+	bash tests/make/lint.sh
 
 # The built page is committed, so that `cargo build` does not need Node.js.
 NPM := npm --prefix node/web --silent
@@ -46,6 +59,24 @@ web: ## rebuild the page after a change in node/web/src (needs Node.js)
 	@bash deploy/setup.sh web
 	$(NPM) ci --ignore-scripts --no-audit --no-fund
 	$(NPM) run build
+
+sim: setup ## run the simulator (ARGS=--help lists its commands)
+	cargo run -p logmesh-sim -- $(ARGS)
+
+release: setup ## build target/release/logmesh
+	cargo build --release --locked -p logmesh
+
+help: ## list these commands
+	@awk -F ':.* ## ' '/^## / { print gap substr($$0, 4); gap = "\n" } \
+		/^[a-z][a-z0-9-]*:.* ## / { printf "  make %-22s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+## Prepare and try
+
+example-ranking: $(BUILD_TESTED) ## train a model on its logs, roll it out, and roll a bad version back (ARGS=--short)
+	bash deploy/examples/ranking/run.sh --logmesh "$(TESTED)" $(ARGS)
+
+setup: ## install missing build tools (Debian and Ubuntu)
+	@bash deploy/setup.sh
 
 ## Pack (BINARY=FILE: pack this binary instead of a release build; OUT=DIRECTORY: instead of target/dist)
 
@@ -65,36 +96,22 @@ dist: $(BUILD_PACKED) ## build the archive with completions and manual pages
 image: $(BUILD_PACKED) ## build the container image (IMAGE=NAME:TAG, ENGINE=docker or podman)
 	$(PACK)
 
-## Check a change (.ci/run does all of this)
+## Further checks, and parts of those above (.ci/run does all of this)
 
-setup-tests: ## install the programs that the tests use
+setup-tests: ## install the programs that test-all uses
 	@bash deploy/setup.sh tests
 
-build-tests: setup-tests ## compile all tests
+build-tests: setup ## compile the programs and all tests
 	@mkdir -p $(TARGET)/tmp
-	cargo build --workspace --bins --tests --examples --message-format json-render-diagnostics >$(TARGET)/tmp/tests.json
+	cargo build --workspace --bins --tests --examples --message-format json-render-diagnostics >$(BUILT_TESTS)
 
-test: build-tests ## run all tests, including the end-to-end tests with real processes
-	@bash tests/make/run.sh $(TARGET)/tmp/tests.json "$(TESTED)"
+test-rest: setup-tests build-tests ## run only what test-all adds to test
+	@bash tests/make/run.sh second $(BUILT_TESTS) "$(TESTED)"
 
 test-models: $(BUILD_TESTED) ## run only the short forms of soak-training and soak-ranking
 	python=$$(bash deploy/examples/python-environment.sh ranking) && \
 		"$$python" -B tests/models/training_sets.py "$(TESTED)" duckdb
 	bash deploy/examples/ranking/run.sh --logmesh "$(TESTED)" --short
-
-# The features of the tests let the documentation reuse the dependencies that clippy has checked.
-DOC := RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --features tokio/test-util,logmesh-store/damage
-
-lint: setup ## check formatting, clippy and documentation
-	cargo fmt --all --check
-	cargo clippy --workspace --all-targets -- -D warnings
-	$(DOC) --document-private-items
-	$(DOC) --bin logmesh
-
-lint-scripts: ## run ShellCheck, Ruff, mypy, ESLint and tsc on the files that .ci/lint/exempt.txt does not list
-	@bash deploy/setup.sh lint
-	bash .ci/lint/run.sh
-	bash tests/make/lint.sh
 
 SCHEMAS := $(TARGET)/tmp/kubernetes-validate-1.37.0
 lint-kubernetes: $(BUILD_TESTED) ## check the Helm chart and the manifests (needs micromamba, or helm and kubectl)

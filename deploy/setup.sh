@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs missing packages for building Logmesh and running the demo, on Debian, Ubuntu and similar systems. Does not
-# install Rust. With the argument `tests`, also installs what the end-to-end tests need; with `web`, `lint` or `bench`, what `make web`, `make lint-scripts` or `make bench` needs.
+# install Rust. With the argument `tests`, also installs what `make test-all` needs; with `web`, `lint` or `bench`, what `make web`, `make lint-scripts` or `make bench` needs.
 # `deb`, `image` and `package-tests` add the tools that build and test the packages; `example-tests`, those that run the examples.
 # `kubernetes-lint` and `kubernetes-tests` add those of `make lint-kubernetes` and `make soak-kubernetes`.
 # Never removes a package. Programs that conflict with others, such as syslog daemons, belong in tests/harness/installed.rs, which only unpacks them.
@@ -26,6 +26,9 @@ if [[ ${1:-} == tests || ${1:-} == web || ${1:-} == lint ]]; then
     need npm npm
 fi
 if [[ ${1:-} == tests ]]; then
+    echo "These tests need Node.js, Python, Chromium, Prometheus and further system packages; missing ones are listed below."
+    echo "They download into the target directory: rsyslog and syslog-ng with apt, DuckDB, and the packages of npm and PyPI"
+    echo "that tests/harness/pins/ and deploy/examples/ranking/requirements.txt list."
     need ip iproute2
     need nft nftables
     need mount mount

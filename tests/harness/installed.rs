@@ -93,6 +93,8 @@ pub(crate) fn pinned(name: &str, requirements: &str) -> PathBuf {
 
 /// Returns the directory of an installation. Calls `fill` unless it already contains exactly these packages.
 fn install(name: &str, packages: &[&str], fill: impl FnOnce(&Path)) -> PathBuf {
+    let is_first_tier = std::env::var("LOGMESH_TEST_TIER").is_ok_and(|tier| tier == "first");
+    assert!(!is_first_tier, "`make test` downloads nothing; take this test out of tests/make/tiers.txt");
     let directory = crate::binary::cache_directory().join(name);
     fs::create_dir_all(&directory).expect("the directory of the tests can be written");
     // Several tests can need the same packages at the same time.

@@ -40,6 +40,7 @@ pub use tail::{Received, Tail};
 pub use tls::{Certificate, Stream};
 pub use turns::Weight;
 
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -57,7 +58,7 @@ pub fn eventually<T>(deadline: Duration, what: &str, mut ask: impl FnMut() -> Op
 }
 
 /// Returns the number in the environment variable `name`, or `default`. With a larger number, a test runs longer than
-/// in `make test`.
+/// in `make test-all`.
 pub fn size_from_env(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
 }
@@ -75,7 +76,9 @@ pub fn skip(lacking: &str) {
     let sentence =
         format!("{lacking}; `bash deploy/setup.sh tests` installs all tools of the tests; run the tests as root");
     assert!(std::env::var_os("CI").is_none(), "skipped: {sentence}");
-    eprintln!("SKIPPED: {sentence}");
+    // Libtest would hide the output of `eprintln!`. `tests/make/run.sh` counts these lines.
+    let line = format!("SKIPPED: {}: {sentence}\n", std::thread::current().name().unwrap_or_default());
+    std::io::stderr().write_all(line.as_bytes()).expect("the standard error can be written");
 }
 
 /// Timeout for operations that take a few round trips, on a busy machine.

@@ -1,4 +1,4 @@
-# The tests that take too long for `make test`, need further programs, or draw new seeds. The Makefile includes this file.
+# The tests that take too long for `make test-all`, need further programs, or draw new seeds. The Makefile includes this file.
 
 ## Soak
 
@@ -77,7 +77,7 @@ soak-queries: setup-tests ## run millions of random queries
 	PROPTEST_CASES=50000 cargo test --workspace --lib queries_over_plain_lines
 
 # Seeds from 10000000000000 on have all kinds of faults. The other tests draw their own seeds, unless .ci/run sets them.
-soak-random: test ## run all tests and 300 simulations with new seeds
+soak-random: test-all ## run all tests and 300 simulations with new seeds
 	$(TARGET)/debug/logmesh-sim fuzz --seeds 300 --from $$((10002000000000 + $$(date +%s) * 300))
 
 soak-ranking: example-ranking ## run the example at its full size

@@ -26,14 +26,19 @@ start() {
     started+=("$!")
 }
 
-# Waits for the steps in the background. Exits if any step has failed.
-finish() {
+# Waits for the steps in the background, and prints their output.
+wait_started() {
     local at
     for at in "${!started[@]}"; do
         wait "${started[at]}" || echo "A step in the background" >>"$logs/failed"
         cat "$logs/$at"
     done
     started=()
+}
+
+# Waits for the steps in the background. Exits if any step has failed.
+finish() {
+    wait_started
     if [[ -e $logs/failed ]]; then
         sed 's/^/FAILED: /' "$logs/failed" >&2
         exit 1

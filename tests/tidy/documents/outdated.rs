@@ -92,6 +92,7 @@ impl Search<'_> {
         for target in arguments.iter().filter(|word| PLAIN_WORD.is_match(word)) {
             self.expect("make target", target, self.names.make_targets.contains(*target));
         }
+        self.cargo_test(&Vec::from_iter(arguments.iter().filter_map(|word| word.strip_prefix("TEST="))));
     }
 
     fn cargo_test(&mut self, arguments: &[&str]) {
