@@ -25,9 +25,7 @@ fn a_full_disk_with_a_reserve_recovers() {
 
 fn fill_and_recover(disk_reserve_bytes: u64) {
     let Some(disk) = SmallDisk::mount(48) else {
-        assert!(std::env::var_os("CI").is_none(), "skipped: only root may mount a small disk");
-        eprintln!("skipped: only root may mount a small disk");
-        return;
+        return skip("only root may mount a small disk");
     };
     let settings = Settings { disk_reserve_bytes, tail_memtable_bytes: 4 << 20, ..Settings::default() };
     let (store, _) = Store::open(&disk.path().join("store"), settings.clone()).unwrap();
@@ -55,6 +53,13 @@ fn fill_and_recover(disk_reserve_bytes: u64) {
     let (store, recovered) = Store::open(&disk.path().join("store"), settings).unwrap();
     assert_eq!(recovered.segments[0].held.len(), u64::from(seq) + 1);
     assert_eq!(rows(&store), u64::from(seq + 1) * RECORDS);
+}
+
+/// Fails in CI. Elsewhere, writes the line that `tests/make/run.sh` counts; libtest would hide that of `eprintln!`.
+fn skip(why: &str) {
+    assert!(std::env::var_os("CI").is_none(), "skipped: {why}");
+    let line = format!("SKIPPED: {}: {why}\n", std::thread::current().name().unwrap_or_default());
+    std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).unwrap();
 }
 
 fn commit(store: &Store, seq: u32) -> Result<(), CommitError> {

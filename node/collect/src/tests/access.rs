@@ -73,7 +73,14 @@ fn a_lease_delays_only_its_file() {
 fn link(world: &World, name: &str, target: &str, owner: u32) -> bool {
     fs::create_dir_all(world.path(name).parent().unwrap()).unwrap();
     symlink(target, world.path(name)).unwrap();
-    lchown(world.path(name), Some(owner), None).is_ok()
+    lchown(world.path(name), Some(owner), None).inspect_err(|_| skip("only root may give a link away")).is_ok()
+}
+
+/// Fails in CI. Elsewhere, writes the line that `tests/make/run.sh` counts; libtest would hide that of `eprintln!`.
+fn skip(why: &str) {
+    assert!(std::env::var_os("CI").is_none(), "skipped: {why}");
+    let line = format!("SKIPPED: {}: {why}\n", std::thread::current().name().unwrap_or_default());
+    std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).unwrap();
 }
 
 const EVE: u32 = 54_321;
