@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use futures::future::{OptionFuture, join_all};
+use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::{BriefSurvey, SurveyRow};
 use logmesh_protocol::replica::{DiskState, MemberStatus};
@@ -26,8 +27,8 @@ use crate::wire::{Answer, Ask};
 impl QueryService {
     /// Compares the entries of all segments in the background, so that metric queries need not. Never ends.
     pub async fn keep_cross_checks(&self) {
-        let (due, sizes, failed) = Default::default();
-        let mut checker = Checker { service: self, due, sizes, failed, swept: Window(0) };
+        let (due, sizes, failed, erasures) = Default::default();
+        let mut checker = Checker { service: self, due, sizes, failed, erasures, swept: Window(0) };
         loop {
             sleep(PAUSE * (1 + self.live_nodes() as u32 / NODES_PER_PAUSE)).await;
             if let Err(error) = checker.run_round().await {
@@ -45,6 +46,8 @@ struct Checker<'a> {
     sizes: BTreeMap<Window, u64>,
     /// The windows whose last check has failed, with the time of the next attempt.
     failed: BTreeMap<Window, Instant>,
+    /// The erasures in the last round. A new one can delete the cross-check of any window.
+    erasures: Vec<DeletionId>,
     /// Late records may reach only other nodes, so all windows become due in turn. This one was the last.
     swept: Window,
 }
@@ -110,6 +113,10 @@ impl Checker<'_> {
     }
 
     fn note_due(&mut self, sizes: BTreeMap<Window, u64>, oldest: Window, current: Window) {
+        let erasures = self.service.coordinator.local.deleted.borrow().masks.erasures();
+        if std::mem::replace(&mut self.erasures, erasures) != self.erasures {
+            self.sizes.clear();
+        }
         let changed = sizes.iter().filter(|(window, bytes)| self.sizes.get(window) != Some(bytes));
         self.due.extend(changed.map(|(window, _)| *window));
         let end = if self.swept > oldest { self.swept } else { current };

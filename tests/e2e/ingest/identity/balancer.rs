@@ -174,13 +174,16 @@ fn an_erasure_removes_the_times_of_its_entries_from_the_cross_checks() {
         let files = glob::glob(&format!("{}/**/*", node.plan.data.display())).unwrap().flatten();
         files.flat_map(std::fs::read).any(|bytes| bytes.windows(times.len()).any(|part| part == times))
     };
-    let counts = || runs.each_ref().map(|run| model.mesh.nodes.iter().filter(|node| has_repeat(node, run)).count());
-    assert_eq!(counts(), [3, 3]);
+    let counts =
+        |model: &Model| runs.each_ref().map(|run| model.mesh.nodes.iter().filter(|node| has_repeat(node, run)).count());
+    assert_eq!(counts(&model), [3, 3]);
 
     delete(&model.mesh.nodes[0], r#"{pod="1"} --since 1d --now --yes"#, "").unwrap();
     wait_status(&model.mesh.nodes[0], is_erased);
-    assert_eq!(counts()[0], 0);
-    eventually(LONG_TIMEOUT, "the hour is cross-checked again", || (counts() == [0, 3]).then_some(()));
+    assert_eq!(counts(&model)[0], 0);
+    // This causes a write after the purge, which has compressed all earlier ones.
+    model.push(2, &model.run(3, 0..1));
+    eventually(LONG_TIMEOUT, "the hour is cross-checked again", || (counts(&model) == [0, 3]).then_some(()));
     model.entries.retain(|(pod, ..)| *pod != 1);
     model.check(1, (60, 100), "");
 }
