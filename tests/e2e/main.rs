@@ -101,6 +101,7 @@ mod storage {
     pub(crate) mod erasure;
     pub(crate) mod full_disk;
     pub(crate) mod retention;
+    pub(crate) mod shared_state;
 }
 
 /// Compatibility with earlier releases.

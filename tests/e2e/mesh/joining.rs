@@ -109,6 +109,24 @@ fn a_new_host_does_not_change_the_mesh_by_accident() {
 }
 
 #[test]
+fn a_new_host_brings_no_enrolment_key_and_no_silence_that_is_in_force() {
+    let _turn = Weight::Light.turn();
+    let (a, b) = (Host::start("a", ""), Host::start("b", "[http]\nauth = \"tokens\""));
+    for (add, reason, end) in [
+        ("enrolment create --name web", "enrolment keys", "enrolment revoke web --hosts"),
+        ("alerts silence add Down", "silences", "alerts silence add Down --for 1ms"),
+    ] {
+        b.node.client().run(add);
+        let invitation = a.invite("10m");
+        b.assert_refused(&invitation.address, &invitation.token, reason);
+        assert!(!invitation.succeeds());
+        b.node.client().run(end);
+    }
+    let invitation = a.invite("10m");
+    b.join(&invitation.address, &invitation.token, &[]).expect("b joins");
+}
+
+#[test]
 fn a_host_without_a_node_or_a_configuration_can_join() {
     let _turn = Weight::Light.turn();
     let a = Host::start("a", "");
