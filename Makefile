@@ -120,6 +120,10 @@ lint-kubernetes: $(BUILD_TESTED) ## check the Helm chart and the manifests (need
 		$(SCHEMAS)/bin/pip install --quiet --no-compile --disable-pip-version-check kubernetes-validate==1.37.0; }
 	$(SCHEMAS)/bin/python -B tests/cluster/rendered.py "$(TESTED)"
 
+web-types: $(BUILD_TESTED) ## write the page's types from the routes (ARGS=--check: only compare)
+	@bash deploy/setup.sh web
+	$(NPM) run types -- "$(abspath $(TESTED))" $(ARGS)
+
 web-check: ## check that the committed page matches its source
 	@bash deploy/setup.sh web
 	$(NPM) ci --ignore-scripts --no-audit --no-fund

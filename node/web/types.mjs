@@ -35,21 +35,21 @@ import { parseArgs } from "node:util";
  */
 
 const FILE = new URL("src/openapi.ts", import.meta.url);
-const COMMAND = "npm --prefix node/web run types -- BINARY";
+const COMMAND = "make web-types";
 const PREFIX = "/logmesh/v1/";
 const COLUMNS_MAX = 120;
 const TIMEOUT_MS = 60_000;
 
 async function main() {
   const { values, positionals } = parseArgs({ options: { check: { type: "boolean" } }, allowPositionals: true });
-  if (positionals.length !== 1) throw new Error(`usage: ${COMMAND} [--check]`);
+  if (positionals.length !== 1) throw new Error("usage: npm run types -- BINARY [--check]");
   // npm changes the directory, and keeps the caller's in INIT_CWD.
   const binary = resolve(process.env.INIT_CWD ?? "", positionals[0]);
   const data = await mkdtemp(join(tmpdir(), "logmesh-types-"));
   const text = declarationsOf(await describe(binary, data).finally(() => rm(data, { recursive: true })));
   if (!values.check) return writeFile(FILE, text);
   if ((await readFile(FILE, "utf8").catch(() => "")) !== text)
-    throw new Error(`node/web/src/openapi.ts is outdated; run ${COMMAND.replace("BINARY", positionals[0])}`);
+    throw new Error(`node/web/src/openapi.ts is outdated; run ${COMMAND}`);
 }
 
 /**

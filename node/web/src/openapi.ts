@@ -1,4 +1,4 @@
-// @generated from /logmesh/v1/openapi.json by `npm --prefix node/web run types -- BINARY`. Do not edit.
+// @generated from /logmesh/v1/openapi.json by `make web-types`. Do not edit.
 
 /** The answer of each route under `/logmesh/v1/`, or one line of it if it arrives in parts. */
 export interface Answers {
