@@ -71,12 +71,20 @@ mod words;
 /// Runs a node until it is stopped. Takes its settings, and whether it may join again after it has left.
 pub type Serve = fn(Config, bool) -> Result<(), Box<dyn Error + Send + Sync>>;
 
-/// Runs the command that the arguments of this process name.
+/// Runs the command that the arguments of this process name. Prints errors to the standard error.
 pub fn main(version: &'static str, serve: Serve) -> ExitCode {
     let definition = || Cli::command().version(version);
-    Cli::from_arg_matches(&definition().get_matches())
-        .unwrap_or_else(|error| error.format(&mut definition()).exit())
-        .run(definition, serve)
+    let parsed = Cli::from_arg_matches(&definition().get_matches());
+    let Cli { command } = parsed.unwrap_or_else(|error| error.format(&mut definition()).exit());
+    match command.run(definition, serve) {
+        Ok(done) => done.into(),
+        // The reader has closed the pipe, as in `logmesh query … | head`.
+        Err(Failure::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
+        Err(failure) => {
+            output::complain(&failure);
+            failure.code().into()
+        }
+    }
 }
 
 /// Stores logs on the hosts that write them, and searches the logs of all hosts from any of them.
@@ -87,10 +95,24 @@ struct Cli {
     command: Command,
 }
 
-#[derive(Debug, Subcommand)]
-enum Command {
+/// Declares the commands. Each has a type with its flags and a method `run`, which gets the arguments after `with`.
+macro_rules! commands {
+    (|$($given:ident: $type:ty),*| $($(#[$help:meta])* $name:ident($flags:ty) $(with $argument:expr)?,)*) => {
+        #[derive(Debug, Subcommand)]
+        enum Command { $($(#[$help])* $name($flags),)* }
+
+        impl Command {
+            fn run(self, $($given: $type),*) -> Result<Exit, Failure> {
+                match self { $(Self::$name(flags) => flags.run($($argument)?),)* }
+            }
+        }
+    };
+}
+
+commands! {
+    |definition: impl Fn() -> clap::Command, serve: Serve|
     /// Run a node on this host
-    Run(run::Run),
+    Run(run::Run) with serve,
     /// Store the lines of files or of the standard input
     Push(push::Push),
     /// Search the logs of all nodes
@@ -225,66 +247,10 @@ enum Command {
     /// Print and check the settings that `logmesh run` would use with the same flags
     Config(config::ShowConfig),
     /// Print the completions for a shell
-    Completions(manual::Completions),
+    Completions(manual::Completions) with definition(),
     /// Write the manual pages
     #[command(hide = true)]
-    Manual(manual::Manual),
-}
-
-impl Cli {
-    /// Runs the command. Prints errors to the standard error.
-    fn run(self, definition: impl Fn() -> clap::Command, serve: Serve) -> ExitCode {
-        let outcome = match self.command {
-            Command::Run(run) => run.run(serve),
-            Command::Push(push) => push.run(),
-            Command::Query(query) => query.run(),
-            Command::Tail(tail) => tail.run(),
-            Command::Top(top) => top.run(),
-            Command::Labels(labels) => labels.run(),
-            Command::Field(field) => field.run(),
-            Command::Compare(compare) => compare.run(),
-            Command::Baseline(baseline) => baseline.run(),
-            Command::Experiment(experiment) => experiment.run(),
-            Command::Quality(quality) => quality.run(),
-            Command::Export(export) => export.run(),
-            Command::Mcp(mcp) => mcp.run(),
-            Command::Alerts(alerts) => alerts.run(),
-            Command::Dashboard(dashboard) => dashboard.run(),
-            Command::Delete(delete) => delete.run(),
-            Command::Backup(backup) => backup.run(),
-            Command::Restore(restore) => restore.run(),
-            Command::Generate(generate) => generate.run(),
-            Command::Status(status) => status.run(),
-            Command::Hosts(hosts) => hosts.run(),
-            Command::Invite(invite) => invite.run(),
-            Command::Join(join) => join.run(),
-            Command::Enrolment(enrolment) => enrolment.run(),
-            Command::Forget(forget) => forget.run(),
-            Command::Leave(leave) => leave.run(),
-            Command::Retention(retention) => retention.run(),
-            Command::Set(set) => set.run(),
-            Command::Costs(costs) => costs.run(),
-            Command::Limits(limits) => limits.run(),
-            Command::Rules(rules) => rules.run(),
-            Command::History(history) => history.run(),
-            Command::Undo(undo) => undo.run(),
-            Command::Token(token) => token.run(),
-            Command::Keygen(keygen) => keygen.run(),
-            Command::Import(import) => import.run(),
-            Command::Config(config) => config.run(),
-            Command::Completions(completions) => completions.run(definition()),
-            Command::Manual(manual) => manual.run(definition()),
-        };
-        match outcome {
-            Ok(done) => done.into(),
-            // The reader has closed the pipe, as in `logmesh query … | head`.
-            Err(Failure::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
-            Err(failure) => {
-                output::complain(&failure);
-                failure.code().into()
-            }
-        }
-    }
+    Manual(manual::Manual) with definition(),
 }
 
 /// The exit code of a command. Scripts rely on the numbers.

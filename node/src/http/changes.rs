@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use axum::extract::{ConnectInfo, Extension, FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use futures::future::BoxFuture;
 use logmesh_admin::changes::{self, Author, Change, ChangeError, Depth, Turn};
 use logmesh_api::changes::{EXAMINE_HEADER, Effect, History, PREVIEW_PATH, PastChange, USER_HEADER};
 
@@ -12,25 +13,16 @@ use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
-use super::{limits, retention, rules, settings};
 use crate::app::{App, SharedApp};
 
-/// The kinds of requests that change something.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
-    AddRule,
-    RemoveRule,
-    SetLimit,
-    UnsetLimit,
-    DefineClass,
-    ConfirmClass,
-    Assign,
-    Unassign,
-    Set,
-}
+/// Reads the change that a request asks for.
+pub(super) type Reader = for<'a> fn(&'a App, &'a Uri) -> BoxFuture<'a, Result<Change, Refused>>;
 
 /// The methods and paths that have a preview, each with its change, or `None` for an undo.
-pub(super) type Previews = Vec<(&'static str, &'static str, Option<Kind>)>;
+pub(super) type Previews = Vec<(&'static str, &'static str, Option<Reader>)>;
+
+/// A request to a route that declares its [`Reader`].
+pub(super) type Asked = (By, Extension<Reader>, Uri);
 
 /// `GET /logmesh/v1/history`
 pub(super) async fn history(State(app): State<SharedApp>) -> SortedJson<History> {
@@ -58,10 +50,10 @@ pub(super) async fn preview(
 ) -> Result<SortedJson<Effect>, Refused> {
     let wanted = uri.path().replacen(PREVIEW_PATH, "/logmesh/v1", 1);
     let found = previews.iter().find(|(name, path, _)| method.as_str().eq_ignore_ascii_case(name) && *path == wanted);
-    let (.., kind) = *found.ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, "this request has no preview"))?;
-    let Some(kind) = kind else { return Ok(SortedJson(changes::preview_undo(&app).await?)) };
+    let (.., read) = *found.ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, "this request has no preview"))?;
+    let Some(read) = read else { return Ok(SortedJson(changes::preview_undo(&app).await?)) };
     // A 404 tells commands that a node has no previews.
-    let change = read(&app, kind, &uri).await.map_err(|refused| match refused.status() {
+    let change = read(&app, &uri).await.map_err(|refused| match refused.status() {
         StatusCode::NOT_FOUND => Refused::new(StatusCode::CONFLICT, refused.to_string()),
         _ => refused,
     })?;
@@ -71,27 +63,13 @@ pub(super) async fn preview(
 }
 
 /// Makes the change that a request asks for.
-pub(super) async fn apply(app: &SharedApp, author: Author, kind: Kind, uri: &Uri) -> Result<(), Refused> {
-    let (app, uri) = (app.clone(), uri.clone());
+pub(super) async fn apply(app: &SharedApp, (By(author), Extension(read), uri): Asked) -> Result<(), Refused> {
+    let app = app.clone();
     uncancelled(async move {
         let turn = Turn::take(&app, author).await;
-        Ok(turn.apply(&read(&app, kind, &uri).await?).await?)
+        Ok(turn.apply(&read(&app, &uri).await?).await?)
     })
     .await
-}
-
-async fn read(app: &App, kind: Kind, uri: &Uri) -> Result<Change, Refused> {
-    match kind {
-        Kind::AddRule => rules::read_addition(app, uri).await,
-        Kind::RemoveRule => rules::read_removal(app, uri),
-        Kind::SetLimit => limits::read_setting(uri),
-        Kind::UnsetLimit => limits::read_removal(uri),
-        Kind::DefineClass => retention::read_class(app, uri),
-        Kind::ConfirmClass => retention::read_confirmation(app, uri).await,
-        Kind::Assign => retention::read_assignment(uri),
-        Kind::Unassign => retention::read_removal(app, uri),
-        Kind::Set => settings::read(app, uri),
-    }
 }
 
 /// Finishes `work` even if the client disconnects.

@@ -12,7 +12,7 @@ use logmesh_runtime::config::{check_tenant, parse_duration, show_duration};
 use logmesh_runtime::limits::{Exceeded, Limit, Values, rows};
 use logmesh_runtime::recorder::RESERVED_TENANTS;
 
-use super::changes::{By, Kind, apply};
+use super::changes::{Asked, apply};
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
@@ -23,23 +23,17 @@ pub(super) async fn list(State(app): State<SharedApp>, uri: Uri) -> Result<Sorte
     Ok(show(&app, tenant(&Params::read_known(&uri, &["tenant"])?)?))
 }
 
-/// `POST /logmesh/v1/limits?tenant=…&name=…&value=…`
-pub(super) async fn set(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Result<SortedJson<Limits>, Refused> {
-    apply(&app, author, Kind::SetLimit, &uri).await?;
-    Ok(show(&app, Params::read(&uri, &Bytes::new()).first("tenant")))
-}
-
-/// `DELETE /logmesh/v1/limits?tenant=…&name=…`
-pub(super) async fn unset(
+/// `POST` and `DELETE /logmesh/v1/limits`
+pub(super) async fn change(
     State(app): State<SharedApp>,
-    By(author): By,
     uri: Uri,
+    asked: Asked,
 ) -> Result<SortedJson<Limits>, Refused> {
-    apply(&app, author, Kind::UnsetLimit, &uri).await?;
+    apply(&app, asked).await?;
     Ok(show(&app, Params::read(&uri, &Bytes::new()).first("tenant")))
 }
 
-/// Reads the parameters of [`set`].
+/// Reads the parameters that set a limit.
 pub(super) fn read_setting(uri: &Uri) -> Result<Change, Refused> {
     let params = Params::read_known(uri, &["tenant", "name", "value"])?;
     let (subject, typed) = (subject(&params)?, params.required("value")?);
@@ -48,7 +42,7 @@ pub(super) fn read_setting(uri: &Uri) -> Result<Change, Refused> {
     Ok(Change { subject, value: Some(in_days.unwrap_or_else(|| typed.to_owned())) })
 }
 
-/// Reads the parameters of [`unset`].
+/// Reads the parameters that unset a limit.
 pub(super) fn read_removal(uri: &Uri) -> Result<Change, Refused> {
     Ok(Change { subject: subject(&Params::read_known(uri, &["tenant", "name"])?)?, value: None })
 }

@@ -15,7 +15,7 @@ use logmesh_runtime::config::{check_tenant, parse_duration, parse_size, show_dur
 use logmesh_runtime::policies::PolicyError;
 use logmesh_runtime::recorder::RESERVED_TENANTS;
 
-use super::changes::{By, Kind, apply};
+use super::changes::{Asked, apply};
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
@@ -41,31 +41,13 @@ pub(super) async fn list(State(app): State<SharedApp>) -> Listed {
     }))
 }
 
-/// `POST /logmesh/v1/retention?class=…&keep=…&budget=…&archive=…`
-pub(super) async fn define(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Listed {
-    apply(&app, author, Kind::DefineClass, &uri).await?;
+/// All changes under `/logmesh/v1/retention`.
+pub(super) async fn change(State(app): State<SharedApp>, asked: Asked) -> Listed {
+    apply(&app, asked).await?;
     list(State(app)).await
 }
 
-/// `POST /logmesh/v1/retention/apply?class=…&terms=…`
-pub(super) async fn confirm(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Listed {
-    apply(&app, author, Kind::ConfirmClass, &uri).await?;
-    list(State(app)).await
-}
-
-/// `POST /logmesh/v1/retention/assignments?class=…&tenant=…&selector=…`
-pub(super) async fn assign(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Listed {
-    apply(&app, author, Kind::Assign, &uri).await?;
-    list(State(app)).await
-}
-
-/// `DELETE /logmesh/v1/retention/assignments?tenant=…&selector=…`
-pub(super) async fn unassign(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Listed {
-    apply(&app, author, Kind::Unassign, &uri).await?;
-    list(State(app)).await
-}
-
-/// Reads the parameters of [`define`].
+/// Reads the parameters that define a class.
 pub(super) fn read_class(app: &App, uri: &Uri) -> Result<Change, Refused> {
     // A node that has not met its mesh could take an existing class for a new one.
     app.queries.refuse_while_looking()?;
@@ -77,7 +59,7 @@ pub(super) fn read_class(app: &App, uri: &Uri) -> Result<Change, Refused> {
     Ok(Change { subject: Subject::Class { name: name.to_owned() }, value: Some(show_terms(terms)) })
 }
 
-/// Reads the parameters of [`confirm`]. Fails if the class no longer wants the `terms` that a preview has shown.
+/// Reads the parameters that end the waits of a class. Fails if the class no longer wants the `terms` that a preview has shown.
 pub(super) async fn read_confirmation(app: &App, uri: &Uri) -> Result<Change, Refused> {
     app.queries.refuse_while_looking()?;
     let params = Params::read_known(uri, &["class", "terms"])?;
@@ -90,13 +72,13 @@ pub(super) async fn read_confirmation(app: &App, uri: &Uri) -> Result<Change, Re
     Ok(Change { subject: Subject::Confirmation { class: class.name }, value: Some(terms) })
 }
 
-/// Reads the parameters of [`assign`].
+/// Reads the parameters that assign a class.
 pub(super) fn read_assignment(uri: &Uri) -> Result<Change, Refused> {
     let params = Params::read_known(uri, &["class", "tenant", "selector"])?;
     Ok(Change { value: Some(params.required("class")?.to_owned()), subject: read_streams(&params)? })
 }
 
-/// Reads the parameters of [`unassign`].
+/// Reads the parameters that end an assignment.
 pub(super) fn read_removal(app: &App, uri: &Uri) -> Result<Change, Refused> {
     let subject = read_streams(&Params::read_known(uri, &["tenant", "selector"])?)?;
     if subject.value(app).is_none() {

@@ -7,7 +7,7 @@ use logmesh_access::{Right, Rule};
 use logmesh_api::changes::{Effect, PREVIEW_PATH};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
-use super::changes::Kind;
+use super::changes::Reader;
 use crate::app::SharedApp;
 
 /// A method on a path.
@@ -65,7 +65,7 @@ pub(super) struct Content {
 pub(super) enum Variant {
     Form,
     /// Of this change, or else of an undo.
-    Preview(Option<Kind>),
+    Preview(Option<Reader>),
 }
 
 /// Returns a route without a description, such as one of Loki's.
@@ -100,9 +100,15 @@ impl Route {
         Self { summary: summary.to_owned(), ..self }
     }
 
-    /// Gives a change its preview.
-    pub(super) fn previews(self, kind: Option<Kind>) -> Self {
-        Self { variant: Some(Variant::Preview(kind)), ..self }
+    /// Declares a change for the handler, and gives it a preview.
+    pub(super) fn changes(self, read: Reader) -> Self {
+        let handlers = self.handlers.route_layer(axum::Extension(read));
+        Self { handlers, variant: Some(Variant::Preview(Some(read))), ..self }
+    }
+
+    /// Adds the preview of an undo.
+    pub(super) fn undoes(self) -> Self {
+        Self { variant: Some(Variant::Preview(None)), ..self }
     }
 
     /// Describes one value of `{kind}` in the path. The values must be declared in a row.

@@ -62,21 +62,21 @@ pub(crate) fn router(app: SharedApp) -> Router {
 fn table(app: &App) -> Vec<Route> {
     let own = [reads::all(), changes::all()].concat();
     let previews = Previews::from_iter(own.iter().filter_map(|route| match route.variant? {
-        Variant::Preview(kind) => Some((route.method, route.pattern, kind)),
+        Variant::Preview(read) => Some((route.method, route.pattern, read)),
         Variant::Form => None,
     }));
     let deletions = get(delete::list).post(delete::create).put(delete::create).delete(delete::cancel);
     let groups = [
         (OPEN, open()),
-        (ANY_TOKEN, vec![("/loki/api/v1/status/buildinfo", get(read::build_info))]),
+        (ANY_TOKEN, vec![("/loki/api/v1/status/buildinfo", get(read::about::build_info))]),
         (ANY_TOKEN, elasticsearch::probes()),
         (PUSH, [pushes(), elasticsearch::pushes()].concat()),
         (READ, [loki_reads(), ruler::alerts()].concat()),
-        (LIST, vec![("/loki/api/v1/drilldown-limits", get(read::drilldown_limits))]),
+        (LIST, vec![("/loki/api/v1/drilldown-limits", get(read::about::drilldown_limits))]),
         (LIST, ruler::groups()),
         (ALERT, ruler::changes()),
         (DELETE, vec![("/loki/api/v1/delete", deletions)]),
-        (ADMIN, vec![("/config", get(read::config))]),
+        (ADMIN, vec![("/config", get(read::about::config))]),
         (ADMIN, vec![("/logmesh/v1/preview/{*route}", post(preview).delete(preview).route_layer(Extension(previews)))]),
         (if app.config.own.open_metrics { OPEN } else { METRICS }, vec![("/metrics", get(admin::metrics))]),
     ];
@@ -113,23 +113,23 @@ fn pushes() -> Routes {
 
 fn loki_reads() -> Routes {
     vec![
-        ("/loki/api/v1/query_range", get_or_form(read::query_range)),
-        ("/loki/api/v1/query", get_or_form(read::query)),
-        ("/loki/api/v1/labels", get_or_form(read::labels)),
-        ("/loki/api/v1/label", get_or_form(read::labels)),
-        ("/api/prom/label", get_or_form(read::legacy_labels)),
-        ("/loki/api/v1/label/{name}/values", get_or_form(read::label_values)),
-        ("/api/prom/label/{name}/values", get_or_form(read::legacy_label_values)),
-        ("/loki/api/v1/series", get_or_form(read::series)),
-        ("/api/prom/series", get_or_form(read::series)),
-        ("/loki/api/v1/index/stats", get_or_form(read::index_stats)),
-        ("/loki/api/v1/index/volume", get_or_form(read::volume)),
-        ("/loki/api/v1/index/volume_range", get_or_form(read::volume_range)),
-        ("/loki/api/v1/detected_labels", get_or_form(read::detected_labels)),
-        ("/loki/api/v1/detected_fields", get_or_form(read::detected_fields)),
-        ("/loki/api/v1/detected_field/{name}/values", get_or_form(read::detected_field_values)),
-        ("/loki/api/v1/patterns", get_or_form(read::patterns)),
-        ("/loki/api/v1/format_query", get_or_form(read::format_query)),
+        ("/loki/api/v1/query_range", get_or_form(read::queries::query_range)),
+        ("/loki/api/v1/query", get_or_form(read::queries::query)),
+        ("/loki/api/v1/labels", get_or_form(read::labels::labels)),
+        ("/loki/api/v1/label", get_or_form(read::labels::labels)),
+        ("/api/prom/label", get_or_form(read::labels::legacy_labels)),
+        ("/loki/api/v1/label/{name}/values", get_or_form(read::labels::label_values)),
+        ("/api/prom/label/{name}/values", get_or_form(read::labels::legacy_label_values)),
+        ("/loki/api/v1/series", get_or_form(read::labels::series)),
+        ("/api/prom/series", get_or_form(read::labels::series)),
+        ("/loki/api/v1/index/stats", get_or_form(read::volume::index_stats)),
+        ("/loki/api/v1/index/volume", get_or_form(read::volume::volume)),
+        ("/loki/api/v1/index/volume_range", get_or_form(read::volume::volume_range)),
+        ("/loki/api/v1/detected_labels", get_or_form(read::labels::detected_labels)),
+        ("/loki/api/v1/detected_fields", get_or_form(read::fields::detected_fields)),
+        ("/loki/api/v1/detected_field/{name}/values", get_or_form(read::fields::detected_field_values)),
+        ("/loki/api/v1/patterns", get_or_form(read::patterns::patterns)),
+        ("/loki/api/v1/format_query", get_or_form(read::about::format_query)),
         (tail::PATH, get(tail::tail)),
     ]
 }

@@ -14,7 +14,7 @@ use logmesh_runtime::policies::PolicyTable;
 use logmesh_runtime::policies::kinds;
 use serde_json::Value;
 
-use super::changes::{By, Kind, apply};
+use super::changes::{Asked, apply};
 use super::limits;
 use super::params::Params;
 use super::refusal::Refused;
@@ -32,17 +32,12 @@ pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Vec<ListedR
     SortedJson(rules.collect())
 }
 
-/// `POST /logmesh/v1/rules?name=…&action=…`, with the other fields of a [`Definition`] as parameters.
-pub(super) async fn add(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Result<StatusCode, Refused> {
-    apply(&app, author, Kind::AddRule, &uri).await.map(|()| StatusCode::NO_CONTENT)
+/// `POST` and `DELETE /logmesh/v1/rules`
+pub(super) async fn change(State(app): State<SharedApp>, asked: Asked) -> Result<StatusCode, Refused> {
+    apply(&app, asked).await.map(|()| StatusCode::NO_CONTENT)
 }
 
-/// `DELETE /logmesh/v1/rules?name=…`
-pub(super) async fn remove(State(app): State<SharedApp>, By(author): By, uri: Uri) -> Result<StatusCode, Refused> {
-    apply(&app, author, Kind::RemoveRule, &uri).await.map(|()| StatusCode::NO_CONTENT)
-}
-
-/// Reads the parameters of [`add`].
+/// Reads the parameters that add a rule.
 pub(super) async fn read_addition(app: &App, uri: &Uri) -> Result<Change, Refused> {
     let params = Params::read(uri, &Bytes::new());
     let name = params.required("name")?.to_owned();
@@ -80,7 +75,7 @@ fn with_saved_fields(table: &PolicyTable, definition: Definition) -> Result<Defi
     Ok(Definition { filter: Some(filter), ..definition })
 }
 
-/// Reads the parameters of [`remove`].
+/// Reads the parameters that remove a rule.
 pub(super) fn read_removal(app: &App, uri: &Uri) -> Result<Change, Refused> {
     let subject = Subject::Rule { name: Params::read_known(uri, &["name"])?.required("name")?.to_owned() };
     if subject.value(app).is_none() {

@@ -7,7 +7,7 @@ use logmesh_api::settings::{Setting, Settings};
 use logmesh_protocol::mesh_settings::MeshSetting;
 use logmesh_runtime::config::{read_mesh_setting, show_mesh_setting};
 
-use super::changes::{By, Kind, apply};
+use super::changes::{Asked, apply};
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
@@ -19,12 +19,8 @@ pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Settings> {
 }
 
 /// `POST /logmesh/v1/settings?name=…&value=…`
-pub(super) async fn change(
-    State(app): State<SharedApp>,
-    By(author): By,
-    uri: Uri,
-) -> Result<SortedJson<Settings>, Refused> {
-    apply(&app, author, Kind::Set, &uri).await?;
+pub(super) async fn change(State(app): State<SharedApp>, asked: Asked) -> Result<SortedJson<Settings>, Refused> {
+    apply(&app, asked).await?;
     Ok(SortedJson(values(&app)))
 }
 

@@ -1,5 +1,6 @@
 //! The routes that change something, and those that list what they change.
 
+use futures::future::{FutureExt, ready};
 use logmesh_api::alerts::groups::GroupSpec;
 use logmesh_api::alerts::{receivers, silences};
 use logmesh_api::changes::{HISTORY_PATH, History, PastChange, UNDO_PATH};
@@ -11,7 +12,6 @@ use logmesh_api::{
 
 use super::shapes::{Login, Session};
 use crate::http;
-use crate::http::changes::Kind;
 use crate::http::route::{
     ADMIN, ALERT, BINARY, DELETE, FORWARDER, LIST, ON_MEMBER, OPEN, PUSH, Parameter, QUERY, RANGE, Route, SAVE, TEXT,
     delete, flag, get, json, post, text, typed,
@@ -182,29 +182,29 @@ fn policies() -> Vec<Route> {
             .gives(json::<settings::Settings>()),
         post(ADMIN, settings::PATH, http::settings::change, "set_setting")
             .about("Changes a mesh-wide setting.")
-            .previews(Some(Kind::Set))
+            .changes(|app, uri| ready(http::settings::read(app, uri)).boxed())
             .with(&[NAME.required("mesh.retention"), value])
             .gives(json::<settings::Settings>()),
         get(ADMIN, limits::PATH, http::limits::list, "list_limits")
             .about("Lists the limits.")
             .with(&[tenant])
             .gives(json::<limits::Limits>()),
-        post(ADMIN, limits::PATH, http::limits::set, "set_limit")
+        post(ADMIN, limits::PATH, http::limits::change, "set_limit")
             .about("Changes a limit.")
-            .previews(Some(Kind::SetLimit))
+            .changes(|_, uri| ready(http::limits::read_setting(uri)).boxed())
             .with(&[tenant, limit, value])
             .gives(json::<limits::Limits>()),
-        delete(ADMIN, limits::PATH, http::limits::unset, "unset_limit")
+        delete(ADMIN, limits::PATH, http::limits::change, "unset_limit")
             .about("Returns a limit to its default.")
-            .previews(Some(Kind::UnsetLimit))
+            .changes(|_, uri| ready(http::limits::read_removal(uri)).boxed())
             .with(&[tenant, limit])
             .gives(json::<limits::Limits>()),
         get(ADMIN, rules::PATH, http::rules::list, "list_rules")
             .about("Lists the rules that change arriving records.")
             .gives(json::<Vec<rules::ListedRule>>()),
-        post(ADMIN, rules::PATH, http::rules::add, "add_rule")
+        post(ADMIN, rules::PATH, http::rules::change, "add_rule")
             .about("Adds a rule for arriving records.")
-            .previews(Some(Kind::AddRule))
+            .changes(|app, uri| http::rules::read_addition(app, uri).boxed())
             .with(&[
                 NAME,
                 tenant,
@@ -217,16 +217,16 @@ fn policies() -> Vec<Route> {
                 text("preset", "A built-in pattern, instead of `regex`."),
                 text("replacement", "The text that replaces a match."),
             ]),
-        delete(ADMIN, rules::PATH, http::rules::remove, "remove_rule")
+        delete(ADMIN, rules::PATH, http::rules::change, "remove_rule")
             .about("Removes a rule.")
-            .previews(Some(Kind::RemoveRule))
+            .changes(|app, uri| ready(http::rules::read_removal(app, uri)).boxed())
             .with(&[NAME]),
         get(ADMIN, HISTORY_PATH, http::changes::history, "list_changes")
             .about("Lists the latest changes.")
             .gives(json::<History>()),
         post(ADMIN, UNDO_PATH, http::changes::undo, "undo")
             .about("Takes back the last change.")
-            .previews(None)
+            .undoes()
             .with(&[text("id", "The change that must be the last one.")])
             .gives(json::<PastChange>()),
     ]
@@ -238,26 +238,26 @@ fn classes() -> Vec<Route> {
     let routes = [
         get(ADMIN, retention::CLASSES_PATH, http::retention::list, "list_retention")
             .about("Lists the retention classes and their assignments."),
-        post(ADMIN, retention::CLASSES_PATH, http::retention::define, "set_class")
+        post(ADMIN, retention::CLASSES_PATH, http::retention::change, "set_class")
             .about("Creates or changes a retention class.")
-            .previews(Some(Kind::DefineClass))
+            .changes(|app, uri| ready(http::retention::read_class(app, uri)).boxed())
             .with(&[
                 class,
                 text("keep", "How long the nodes keep records.").like("7d"),
                 text("budget", "The disk budget of each node, or `none`."),
                 text("archive", "The age up to which the archive keeps records, or `none`."),
             ]),
-        post(ADMIN, retention::APPLY_PATH, http::retention::confirm, "apply_class")
+        post(ADMIN, retention::APPLY_PATH, http::retention::change, "apply_class")
             .about("Ends the waits of a class.")
-            .previews(Some(Kind::ConfirmClass))
+            .changes(|app, uri| http::retention::read_confirmation(app, uri).boxed())
             .with(&[class, text("terms", "The terms that the preview has shown.")]),
-        post(ADMIN, retention::ASSIGNMENTS_PATH, http::retention::assign, "assign_class")
+        post(ADMIN, retention::ASSIGNMENTS_PATH, http::retention::change, "assign_class")
             .about("Assigns new records to a class.")
-            .previews(Some(Kind::Assign))
+            .changes(|_, uri| ready(http::retention::read_assignment(uri)).boxed())
             .with(&[class, tenant, SELECTOR]),
-        delete(ADMIN, retention::ASSIGNMENTS_PATH, http::retention::unassign, "unassign_class")
+        delete(ADMIN, retention::ASSIGNMENTS_PATH, http::retention::change, "unassign_class")
             .about("Ends an assignment.")
-            .previews(Some(Kind::Unassign))
+            .changes(|app, uri| ready(http::retention::read_removal(app, uri)).boxed())
             .with(&[tenant, SELECTOR]),
     ];
     routes.map(|route| route.gives(json::<retention::Retention>())).into()

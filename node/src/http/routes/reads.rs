@@ -33,16 +33,16 @@ pub(super) fn all() -> Vec<Route> {
 
 fn searches() -> Vec<Route> {
     vec![
-        over_range(SEARCH_PATH, read::search, "search")
+        over_range(SEARCH_PATH, read::search::search, "search")
             .about("Sends the lines of a query while it runs.")
             .with(&[LOG, LIMIT, INTERIM, STEP, text("direction", "`backward` (default) or `forward`.").like("forward")])
             .with(&[flag("instant", "Evaluates a metric query once. Needs `interim`."), text("time", "Its time.")])
             .gives(json_lines::<Slice<QueryResult>>()),
-        query("/logmesh/v1/addresses", read::addresses, "list_addresses")
+        query("/logmesh/v1/addresses", read::line::addresses, "list_addresses")
             .about("Returns the lines of one nanosecond, with their addresses.")
             .with(&[LOG, text("time", "The nanosecond.").required("1700000000000000000"), STRICT])
             .gives(json::<Bare<Lines>>()),
-        query("/logmesh/v1/line/{address}", read::line, "find_line")
+        query("/logmesh/v1/line/{address}", read::line::line, "find_line")
             .about("Returns a line, and those around it.")
             .with(&[text("address", "The address of the line.").required("1700000000000000000-0123abcd"), STRICT])
             .with(&[
@@ -55,7 +55,7 @@ fn searches() -> Vec<Route> {
             .with(&RANGE)
             .with(&[LIMIT, text("rule", "The name of a rule."), flag("mesh", "Adds those of the mesh, for admins.")])
             .gives(json::<AlertHistory>()),
-        post(READ, preview::PREVIEW_PATH, read::preview, "test_rules")
+        post(READ, preview::PREVIEW_PATH, read::preview::preview, "test_rules")
             .about("Says when the rules of a group would have fired.")
             .with(&RANGE)
             .takes(json::<GroupSpec>())
@@ -71,23 +71,23 @@ fn searches() -> Vec<Route> {
 fn counts() -> Vec<Route> {
     let field = text("field", "A label, metadata, or a field that the query extracts.").required("service_name");
     vec![
-        query(costs::PATH, read::costs, "count_costs")
+        query(costs::PATH, read::costs::costs, "count_costs")
             .about("Returns the amount of logs, and when the disks are full.")
             .with(&RANGE)
             .with(&[text("query", "A stream selector."), LIMIT, STRICT])
             .with(&[typed::<u32>("patterns", "Maximum patterns, up to 50.")])
             .gives(json::<Bare<Costs>>()),
-        over_range(COUNTS, read::counts, "count_levels")
+        over_range(COUNTS, read::counts::counts, "count_levels")
             .about("Counts lines by level and step.")
             .of_kind("levels")
             .with(&[LOG, STEP, INTERIM])
             .gives(json_lines::<Slice<LevelCounts>>()),
-        over_range(COUNTS, read::counts, "count_values")
+        over_range(COUNTS, read::counts::counts, "count_values")
             .about("Counts lines by the values of a field.")
             .of_kind("values")
             .with(&[LOG, field, LIMIT, INTERIM])
             .gives(json_lines::<Slice<ValueCounts>>()),
-        over_range(COUNTS, read::counts, "count_percentiles")
+        over_range(COUNTS, read::counts::counts, "count_percentiles")
             .about("Returns the percentiles of a field.")
             .of_kind("percentiles")
             .with(&[LOG, field, text("unit", "`number` (default), `duration` or `bytes`.").like("duration"), INTERIM])
@@ -99,30 +99,30 @@ fn editing() -> Vec<Route> {
     let words = text("words", "A search with words, within `query` if there is one.").like("timeout level:error");
     let typing = text("query", "A query, as far as it was typed.").like("{service_name=");
     vec![
-        over_range(WORDS_PATH, read::words, "translate_words")
+        over_range(WORDS_PATH, read::words::words, "translate_words")
             .about("Translates words to LogQL.")
             .with(&[words, QUERY, flag("force", "Reads the text as words, even if it looks like LogQL.")])
             .with(&[flag("lasting", "Returns a query that also holds for later lines.")])
             .with(&[text("fields", "Fields that the query must extract, with commas between them.")])
             .gives(json::<Translation>()),
-        over_range(WHY_PATH, read::why, "explain_empty_search")
+        over_range(WHY_PATH, read::words::why, "explain_empty_search")
             .about("Says why words find nothing.")
             .with(&[words, QUERY])
             .gives(json::<Bare<Why>>()),
-        query(matching::PATH, read::matching, "check_matching")
+        query(matching::PATH, read::words::matching, "check_matching")
             .about("Says whether the selectors and fields of a query have matched lately.")
             .with(&[text("query", "A log or metric query.").required(QUERY.example), STRICT])
             .with(&[flag("whole", "Requires a line that passes all filters.")])
             .gives(json::<Bare<Matching>>()),
-        over_range("/logmesh/v1/grafana", read::for_grafana, "translate_for_grafana")
+        over_range("/logmesh/v1/grafana", read::words::for_grafana, "translate_for_grafana")
             .about("Returns a query without the additions to LogQL.")
             .with(&[LOG])
             .gives(json::<Translation>()),
-        query("/logmesh/v1/check", read::check, "check_query")
+        query("/logmesh/v1/check", read::editing::check, "check_query")
             .about("Finds the mistake in a query.")
             .with(&[typing])
             .gives(json::<Validity>()),
-        over_range("/logmesh/v1/complete", read::complete, "complete_query")
+        over_range("/logmesh/v1/complete", read::editing::complete, "complete_query")
             .about("Suggests how to continue a query.")
             .with(&[typing, LIMIT, typed::<u32>("position", "The cursor, in code points. The default is the end.")])
             .gives(json::<Bare<Completions>>()),
@@ -132,7 +132,7 @@ fn editing() -> Vec<Route> {
 fn comparisons() -> Vec<Route> {
     let each = typed::<Vec<String>>;
     vec![
-        over_range("/logmesh/v1/compare", read::compare, "compare")
+        over_range("/logmesh/v1/compare", read::compare::compare, "compare")
             .about("Finds the fields in which lines differ from a baseline.")
             .with(&[
                 LOG,
@@ -150,7 +150,7 @@ fn comparisons() -> Vec<Route> {
                 flag("check", "Judges a canary."),
             ])
             .gives(json::<Wrapped<Comparison>>()),
-        over_range("/logmesh/v1/experiment", read::experiment, "judge_experiment")
+        over_range("/logmesh/v1/experiment", read::experiment::experiment, "judge_experiment")
             .about("Compares the outcomes of the variants of an experiment.")
             .with(&[
                 text("key", "A feature flag of OpenTelemetry. Without it, the next three are required.").like("ranker"),
@@ -179,7 +179,7 @@ fn quality() -> Route {
         "outcome" => text(name, description).required("event:settled"),
         _ => text(name, description),
     });
-    over_range("/logmesh/v1/quality", read::quality, "measure_quality")
+    over_range("/logmesh/v1/quality", read::quality::quality, "measure_quality")
         .about("Joins the predictions of a model with their labels.")
         .with(&[text("prediction", "The lines with the predictions, in words or LogQL.").required("event:scored")])
         .with(&parameters)
@@ -189,15 +189,15 @@ fn quality() -> Route {
 fn exports() -> Vec<Route> {
     let tenant = text("tenant", "One tenant of the request.").required("default");
     vec![
-        over_range(EXPORT_PATH, read::export, "begin_export")
+        over_range(EXPORT_PATH, read::export::export, "begin_export")
             .about("Checks an export, and returns its tenants and range.")
             .with(&[LOG])
             .gives(json::<Export>()),
-        over_range(HOURS_PATH, read::export_hours, "list_export_hours")
+        over_range(HOURS_PATH, read::export::export_hours, "list_export_hours")
             .about("Lists the next hours of an export that have batches.")
             .with(&[LOG, tenant])
             .gives(json::<Hours>()),
-        over_range(ROWS_PATH, read::export_rows, "read_export_rows")
+        over_range(ROWS_PATH, read::export::export_rows, "read_export_rows")
             .about("Returns a page of one hour, for `logmesh export`.")
             .with(&[
                 LOG,
