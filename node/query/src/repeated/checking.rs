@@ -93,8 +93,7 @@ impl Checking<'_> {
                     length /= 4;
                     continue;
                 }
-                // Spans include erased entries.
-                None if !self.erasures.is_empty() => return Err(failed("too many entries")),
+                None if self.may_have_erased(&slice) => return Err(failed("too many entries")),
                 None => self.add(check, &slice),
                 Some((equal, has_room)) => {
                     self.add(check, &equal);
@@ -116,6 +115,13 @@ impl Checking<'_> {
             (suspects, has_room) = (found.overlaps.intersection(&suspects), has_room && found.has_room);
         }
         Ok(Some((suspects, has_room)))
+    }
+
+    /// Spans include erased entries, in contrast to the results of a comparison.
+    fn may_have_erased(&self, spans: &Footprints) -> bool {
+        let mut alone = CrossCheck::default();
+        self.add(&mut alone, spans);
+        alone.has_erased(&self.service.coordinator.local.deleted.borrow().masks)
     }
 
     fn add(&self, check: &mut CrossCheck, equal: &Footprints) {
