@@ -14,13 +14,12 @@ use std::time::Instant;
 use logmesh_runtime::recorder::Recorder;
 use parking_lot::Mutex;
 
+use self::failures::Failures;
 pub use self::failures::{FAILURES_MAX, PERIOD};
 pub use self::files::{TokenFileError, TokenFiles};
 pub use self::grant::{Denied, Grant, Right, Rule, Tenants, read_selector};
 pub use self::oidc::{Exchange, Oidc, OidcError};
 pub use self::token::{StoredToken, TOKEN_ROWS, Token};
-
-use self::failures::Failures;
 
 /// The state of a node that requires tokens.
 #[expect(missing_docs, reason = "the names explain themselves")]

@@ -3,6 +3,7 @@
 //! Like views, groups use a fixed set of keys, so that they cannot take the space of tokens. A row has the version `1`, the
 //! id of the group, the id of its owner and the group as JSON, separated by spaces. So a change parses no other group.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use logmesh_api::alerts::groups::GroupSpec;
@@ -112,7 +113,10 @@ fn slots<'a>(table: &'a PolicyTable) -> Slots<'a, Row<'a>> {
         let mut fields = text.strip_prefix("1 ")?.splitn(3, ' ');
         Some(Row { id: fields.next()?, owner: fields.next()?, json: fields.next()? })
     };
-    LAYOUT.read(table, parse, |row| row.id)
+    let mut slots = LAYOUT.read(table, parse, |row| row.id);
+    // All releases prefer the last key among equal versions.
+    slots.rows.sort_by_cached_key(|(key, _)| Reverse((table.row(key).map(|row| row.version), *key)));
+    slots
 }
 
 fn full(owner: &str, groups: usize, bytes: usize) -> PolicyError {

@@ -209,7 +209,7 @@ fn conflict(running: &Status, offer: &Offer) -> Option<String> {
     if running.policy_count > 0 {
         return Some(
             "the tokens, enrolment keys, limits, rules, retention classes, alerts, silences, baselines, saved fields or dashboards \
-             of this node would apply to all other hosts, and could replace theirs. Remove them (enrolment keys with --hosts, \
+             of this node would apply to all other hosts, and could replace theirs. Remove them (`logmesh enrolment revoke --hosts`; \
              baselines and dashboards with --forever), or add --force if that is acceptable"
                 .to_owned(),
         );

@@ -125,7 +125,7 @@ async fn save(
         group = StoredGroup { spec: group.spec, ..known.stored.clone() };
     }
     let tag = tag_of(&group);
-    put(&app, group).await?;
+    app.policies.save(app.node, move |table, writer| group.put(table, writer)).await?;
     Ok((tag, accepted()).into_response())
 }
 
@@ -161,14 +161,11 @@ async fn remove_group(
         let (at, _) = found.ok_or_else(|| not_found("rule does not exist"))?;
         rest.spec.rules.remove(at);
         if !rest.spec.rules.is_empty() {
-            return put(&app, rest).await.map(|()| accepted());
+            app.policies.save(app.node, move |table, writer| rest.put(table, writer)).await?;
+            return Ok(accepted());
         }
     }
     remove(&app, &[group]).await
-}
-
-async fn put(app: &App, group: StoredGroup) -> Result<(), Refused> {
-    Ok(app.policies.save(app.node, move |table, writer| group.put(table, writer)).await?)
 }
 
 /// Removes the groups with one change of the policies.
