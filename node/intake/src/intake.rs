@@ -32,7 +32,7 @@ use crate::rules::Rule;
 use crate::rules::idle::Matches;
 
 /// Accepts records for this node. A caller that can pass a refusal on to its sender uses [`Intake::admit`] and
-/// [`Intake::store`]. Other callers use [`Intake::store_retrying`].
+/// [`Intake::store`]. Other callers use `Intake::store_retrying`.
 pub struct Intake {
     limiter: Arc<Limiter>,
     rules: Arc<Rules>,

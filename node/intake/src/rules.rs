@@ -75,7 +75,7 @@ pub struct Rule {
     pub name: String,
     /// The rule as nodes store it.
     pub definition: Definition,
-    /// See [`idle::id`].
+    /// See `idle::id`.
     pub id: String,
     selector: Option<StreamMatcher>,
     pattern: Option<Pattern>,

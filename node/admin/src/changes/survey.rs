@@ -43,7 +43,7 @@ pub(super) struct Surveyed {
 /// The records that a survey examines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
-    /// Those of the first of the [`RECENT`] periods that has any.
+    /// Those of the first of the `RECENT` periods that has any.
     Recent,
     /// All stored ones.
     All,

@@ -49,7 +49,7 @@ pub fn is_due(table: &PolicyTable, name: &str, has_matched: bool, now: Timestamp
     marked(table, name).is_none_or(|time| has_matched && !is_current(time))
 }
 
-/// Returns for how many whole days a rule has matched nothing, if these are at least [`DAYS_MIN`].
+/// Returns for how many whole days a rule has matched nothing, if these are at least `DAYS_MIN`.
 pub fn days(table: &PolicyTable, name: &str, now: Timestamp) -> Option<u64> {
     let idle = TimeRange { start: marked(table, name)?.saturating_add(RENEWAL), end: now };
     Some(Duration::from_nanos(idle.nanos()).as_secs() / DAY_SECONDS).filter(|days| *days >= DAYS_MIN)
