@@ -13,7 +13,7 @@ use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_store::{PurgeError, Store, WriteError};
+use logmesh_store::{Store, WriteError};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -172,12 +172,14 @@ impl SavedChecks {
 }
 
 /// Deletes the saved cross-checks that may have traces of erased entries. The job makes them again.
-pub fn clean_cross_checks(store: &Store, masks: &Masks, now: Timestamp) -> Result<(), PurgeError> {
+pub fn clean_cross_checks(store: &Store, masks: &Masks, now: Timestamp) -> Result<(), WriteError> {
     let _saving = SAVING.lock();
     // After a crash, the list can lack a cross-check.
     let possible = Window::of(now.saturating_sub(AGE_MAX)).0..=Window::of(now).0 + 1;
     for window in possible.map(Window).chain(SavedChecks::read(store).0.into_keys()).collect::<BTreeSet<_>>() {
-        if store.setting(&key(window))?.is_some_and(|bytes| !bytes.is_empty() && !may_keep(&bytes, masks)) {
+        let is_clean = |bytes: &[u8]| bytes.is_empty() || may_keep(bytes, masks);
+        // An unreadable one is deleted, too. It must not block the erasure.
+        if !store.setting(&key(window)).is_ok_and(|stored| stored.as_deref().is_none_or(is_clean)) {
             store.put_setting(&key(window), &[])?;
         }
     }
