@@ -5,7 +5,7 @@ use logmesh_tests::{self as harness, installed};
 
 mod alerts;
 
-/// Who may connect, read and write.
+/// Access control: secrets, TLS, tokens and tenants.
 mod access {
     pub(crate) mod outsiders;
     pub(crate) mod tenants;

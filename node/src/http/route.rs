@@ -64,7 +64,7 @@ pub(super) struct Content {
 #[derive(Clone, Copy)]
 pub(super) enum Variant {
     Form,
-    /// Of this change, or else of an undo.
+    /// Previews the change that the reader returns. Without a reader, it previews an undo.
     Preview(Option<Reader>),
 }
 

@@ -14,7 +14,7 @@ use super::{CasePiece, CaseScan, ExportQuery, Exported, Piece, UnitScan};
 use crate::compared::{CheckAnswer, CheckQuery, NewsQuery, Slot, SlotQuery, Span, Surveyed, SuspectQuery};
 use crate::volume::{VolumeQuery, VolumeSeries};
 
-/// What a scan computes from its rows.
+/// The computation that a scan runs on its rows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Work {
     /// Evaluates the distributed part of a query plan.
@@ -25,7 +25,7 @@ pub(crate) enum Work {
         range: TimeRange,
         /// Stream selectors in LogQL. If there are none, all streams match.
         selectors: Vec<String>,
-        /// What to list.
+        /// The kind of listing.
         list: Listing,
     },
     /// Computes the volume of streams.
@@ -79,7 +79,7 @@ impl PatternsQuery {
     }
 }
 
-/// What [`Work::Streams`] lists.
+/// The kinds of listings of [`Work::Streams`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Listing {
     /// Streams with all their labels.
@@ -197,7 +197,7 @@ impl Work {
     }
 }
 
-/// What a scan has computed.
+/// The result of a scan.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Outcome {
     /// The result of [`Work::Part`] or [`Work::Pass`].

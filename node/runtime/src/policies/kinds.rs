@@ -70,7 +70,7 @@ impl Kind {
 #[expect(missing_docs, reason = "the types explain the answers")]
 pub struct Declared {
     prefix: &'static str,
-    /// What one row is, such as `a view`.
+    /// The name of one row in a message, such as `a view`.
     pub one: &'static str,
     pub restore: Restore,
     pub erasure: Erasure,
@@ -89,7 +89,7 @@ pub enum Restore {
     Rewound(&'static str),
 }
 
-/// What an erasure does with a row that quotes its text.
+/// The effect of an erasure on a row that quotes its text.
 pub enum Erasure {
     /// The status names it. Only a person can change it, because the mesh would behave differently.
     Reported,
