@@ -36,6 +36,8 @@ pub struct Config {
     pub seal_after: Duration,
     /// A tail is not sealed if its batches have more uncompressed bytes than this on average.
     pub seal_batch_bytes_max: u64,
+    /// Whether expired segments stay until the shell discards them. A forwarder must first send them.
+    pub keeps_expired: bool,
     /// Maximum canonical bytes of a segment. When a segment is full, the journal continues in a new segment of the same
     /// window.
     pub segment_bytes_max: u64,
@@ -155,6 +157,7 @@ impl Default for Config {
             seal_bytes: 12 << 20,
             seal_after: Duration::from_secs(300),
             seal_batch_bytes_max: u64::MAX,
+            keeps_expired: false,
             segment_bytes_max: 256 << 20,
             // Several blocks, so that compression does not suffer.
             spread_bytes: 4 << 20,

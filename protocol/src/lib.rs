@@ -13,6 +13,7 @@ pub mod config;
 pub mod deletion;
 pub mod duty;
 pub mod envelope;
+pub mod forwarding;
 pub mod member;
 pub mod mesh_settings;
 pub mod message;

@@ -166,11 +166,21 @@ pub enum Bug {
     MovedPartKept,
     /// Asks each holder to confirm one page of segments per tick, always beginning with the oldest.
     OldestAskedFirst,
+    /// A forwarder takes refused records for confirmed.
+    RefusedConfirmed,
+    /// Settles a receipt before a second member has its batches.
+    SettledWithOneCopy,
+    /// A forwarder keeps its confirmations after a restore.
+    ResendSkipped,
+    /// Takes the copies of a forwarder for one host.
+    CloneUnnoticed,
+    /// Awaits nothing from a forwarder that has stopped cleanly.
+    StoppedUnmissed,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 80] = [
+    pub const ALL: [Bug; 85] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -251,6 +261,11 @@ impl Bug {
         Bug::DamagedCopyConfirmed,
         Bug::MovedPartKept,
         Bug::OldestAskedFirst,
+        Bug::RefusedConfirmed,
+        Bug::SettledWithOneCopy,
+        Bug::ResendSkipped,
+        Bug::CloneUnnoticed,
+        Bug::StoppedUnmissed,
     ];
 }
 

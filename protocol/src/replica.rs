@@ -64,6 +64,7 @@ mod confirmations;
 mod context;
 mod countdown;
 mod deletions;
+mod delivery;
 mod disk;
 mod erasures;
 mod evidence;

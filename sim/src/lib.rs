@@ -10,6 +10,7 @@ pub mod catch;
 pub mod clock;
 pub mod compare;
 pub mod disk;
+pub mod forwarders;
 pub mod gossip;
 pub mod host;
 pub mod hosts;

@@ -34,6 +34,8 @@ pub type BatchPosition = (SegmentId, u32);
 pub struct Oracle {
     /// Appends that were assigned a position but are not answered yet, with the node that accepted them.
     assigned: BTreeMap<Ticket, (NodeId, BatchPosition)>,
+    /// The positions of all appends, if forwarders need them.
+    pub(crate) positions: Option<BTreeMap<Ticket, BatchPosition>>,
     segments: BTreeMap<SegmentId, SegmentRecord>,
     /// Number of acknowledged batches, indexed by the number of disks with an intact copy. Expired batches are
     /// excluded.
@@ -173,6 +175,13 @@ impl Oracle {
             }
         }
         self.assigned.insert(ticket, (node, position));
+        self.positions.iter_mut().for_each(|positions| _ = positions.insert(ticket, position));
+    }
+
+    /// Returns the segment of an append, and the number of disks that have ever stored it.
+    pub(crate) fn disks_ever(&self, ticket: Ticket) -> Option<(SegmentId, usize)> {
+        let position = *self.positions.as_ref()?.get(&ticket)?;
+        Some((position.0, self.find(position)?.disks.len()))
     }
 
     fn find_mut(&mut self, position: BatchPosition) -> Option<&mut Batch> {

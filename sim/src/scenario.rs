@@ -16,6 +16,7 @@ use self::selector::{Names, is_name};
 pub use self::sentence::Operation;
 use self::table::{Table, Value};
 pub use self::unit::DurationRange;
+use crate::forwarders::ForwardersSpec;
 
 mod diagnostic;
 mod run;
@@ -50,6 +51,8 @@ pub struct Scenario {
     pub disk: DiskPlan,
     /// Load from clients.
     pub workload: Workload,
+    /// The forwarders, which add to that load.
+    pub forwarders: ForwardersSpec,
     /// Settings of all nodes. Zone and weight come from [`PlannedNode`].
     pub config: Config,
     /// The events of the timeline, sorted by time.
@@ -185,7 +188,8 @@ impl Scenario {
         let batches = self.workload.rate
             * f64::from(self.workload.tenants)
             * self.workload.to.len() as f64
-            * self.duration.as_secs_f64();
+            * self.duration.as_secs_f64()
+            + f64::from(self.forwarders.count) * self.duration.as_secs_f64();
         if batches <= BATCHES_MAX {
             Ok(())
         } else {
@@ -213,6 +217,7 @@ fn read_root(text: &str, root: &mut Table<'_>) -> Option<Scenario> {
     let disk = section(root, "disk", read_disk).unwrap_or(DISK);
     let workload =
         section(root, "workload", |table| read_workload(table, &names)).unwrap_or_else(|| Workload::usual(&nodes));
+    let forwarders = section(root, "forwarders", read_forwarders).unwrap_or_default();
     let mut config = Config::default();
     if let Some(copies) = root.read("copies", |value| value.number((1, u64::from(u8::MAX)))) {
         config.copies = u8::try_from(copies).unwrap_or(u8::MAX);
@@ -232,6 +237,7 @@ fn read_root(text: &str, root: &mut Table<'_>) -> Option<Scenario> {
         links,
         disk,
         workload,
+        forwarders,
         config,
         timeline,
         sentences,
@@ -305,6 +311,13 @@ fn read_disk(table: &mut Table<'_>) -> DiskPlan {
         fsync: table.parse("fsync", "\"0.2ms..15ms\"", unit::span).map_or(DISK.fsync, even),
         bytes_per_second: table.parse("bandwidth", "\"500MB/s\"", unit::bandwidth).unwrap_or(DISK.bytes_per_second),
     }
+}
+
+fn read_forwarders(table: &mut Table<'_>) -> ForwardersSpec {
+    let count = table.read("count", |value| value.number((0, FORWARDERS_MAX))).unwrap_or(0) as u16;
+    table.require("count", "20");
+    let (from, to) = table.parse("cut", "\"2m..7m\"", unit::span).unwrap_or_default();
+    ForwardersSpec { count, cut: from..to }
 }
 
 fn read_link(root: &mut Table<'_>, value: &Value<'_>, names: &Names, usual: Quality) -> Option<Link> {
@@ -418,6 +431,8 @@ fn within(most: Duration) -> impl Fn(&str) -> Result<Duration, String> {
 pub const FILE_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of nodes: the limit of a real mesh.
 pub const NODES_MAX: usize = MEMBERS_MAX;
+/// Maximum number of forwarders.
+const FORWARDERS_MAX: u64 = 1_000;
 /// Maximum duration of a run.
 pub const DURATION_MAX: Duration = Duration::from_secs(14 * 86_400);
 /// Maximum number of sentences in a timeline.

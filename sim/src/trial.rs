@@ -14,11 +14,12 @@ use logmesh_protocol::version::Versions;
 use crate::network::nanos;
 use crate::oracle::Reads;
 use crate::spec::{DiskQuality, Fault};
-use crate::swarm::{Plan, SHORT_LIVED_SEEDS_FROM};
+use crate::swarm::{FORWARDER_SEEDS_FROM, Plan, SHORT_LIVED_SEEDS_FROM, USUAL_SEEDS_FROM};
 use crate::world::World;
 
 mod departures;
 mod duties;
+mod forwarders;
 mod short_lived;
 mod unsent;
 
@@ -49,8 +50,18 @@ pub struct Outcome {
     pub log: Vec<String>,
 }
 
-/// Runs a simulation to its end.
+/// Runs a simulation to its end. Half of the usual seeds run a second time, with forwarders.
 pub fn run(plan: &Plan, keeps_log: bool) -> Outcome {
+    let seed = plan.spec.seed;
+    if seed >= FORWARDER_SEEDS_FROM {
+        return forwarders::run(plan, keeps_log);
+    }
+    let outcome = run_with_clients(plan, keeps_log);
+    let has_second = outcome.broken.is_empty() && seed >= USUAL_SEEDS_FROM && !seed.is_multiple_of(2);
+    has_second.then(|| forwarders::run(plan, keeps_log)).filter(|second| !second.broken.is_empty()).unwrap_or(outcome)
+}
+
+fn run_with_clients(plan: &Plan, keeps_log: bool) -> Outcome {
     let mut world = World::of(&plan.spec);
     world.keeps_log = keeps_log;
     let has_duties = duties::add(&mut world, plan.spec.seed);

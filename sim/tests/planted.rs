@@ -8,12 +8,12 @@ use std::path::Path;
 use logmesh_protocol::planted::Bug;
 use logmesh_sim::catch::{catch, story_of};
 use logmesh_sim::swarm::{
-    ARCHIVE_SEEDS_FROM, BALANCE_SEEDS_FROM, ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, PAGE_SEEDS_FROM, POLICY_SEEDS_FROM,
-    REQUEST_SEEDS, SHORT_LIVED_SEEDS_FROM,
+    ARCHIVE_SEEDS_FROM, BALANCE_SEEDS_FROM, ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, FORWARDER_SEEDS_FROM,
+    PAGE_SEEDS_FROM, POLICY_SEEDS_FROM, REQUEST_SEEDS, SHORT_LIVED_SEEDS_FROM,
 };
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 74] = [
+const FROM: [(Bug, u64); 79] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -88,6 +88,11 @@ const FROM: [(Bug, u64); 74] = [
     (Bug::ErasurePassFinal, ARCHIVE_SEEDS_FROM + 4),
     (Bug::MovedPartKept, 0),
     (Bug::OldestAskedFirst, PAGE_SEEDS_FROM + 12),
+    (Bug::RefusedConfirmed, FORWARDER_SEEDS_FROM),
+    (Bug::SettledWithOneCopy, FORWARDER_SEEDS_FROM),
+    (Bug::ResendSkipped, FORWARDER_SEEDS_FROM),
+    (Bug::CloneUnnoticed, FORWARDER_SEEDS_FROM),
+    (Bug::StoppedUnmissed, FORWARDER_SEEDS_FROM),
 ];
 
 #[test]

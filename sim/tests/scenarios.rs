@@ -61,6 +61,14 @@ fn both_sides_of_a_partition_accept_writes_and_report_missing_data() {
 }
 
 #[test]
+fn forwarders_that_are_cut_off_are_missed_and_deliver_everything_later() {
+    let (run, _) = run_and_check(&scenario("forwarders-cut-off"));
+    let delivery = run.outcome.forwarders.as_ref().unwrap();
+    assert_eq!((delivery.delivered, delivery.repeated), (delivery.written, 0), "{}", run.summary());
+    assert!(delivery.waiting_max > 10_000 && (280..330).contains(&delivery.warned_s), "{}", run.summary());
+}
+
+#[test]
 fn a_rack_catches_up_after_a_power_failure() {
     let (run, figures) = run_and_check(&scenario("rack-loss"));
     assert_eq!(figures.lost, 0, "{}", run.summary());

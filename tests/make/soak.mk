@@ -123,7 +123,7 @@ soak-training: $(BUILD_TESTED) ## build one training set with DuckDB, Spark and 
 		"$$python" -B tests/models/training_sets.py "$(TESTED)" duckdb spark feast
 
 soak-upgrade: setup-tests previous ## upgrade a running mesh from each release, and test the recorder of releases
-	$(E2E_DEBUG) -- --ignored upgrade:: releases:: changes::
+	$(E2E_DEBUG) -- --ignored upgrade:: releases:: changes:: forwarders::
 
 ## Earlier releases
 

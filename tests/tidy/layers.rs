@@ -156,8 +156,7 @@ const CRATES: &[Layered] = &[
 ];
 
 const ACCESS: Layers = &[("rights", "failures grant lost"), ("credentials", "token files oidc")];
-const INTAKE: Layers =
-    &[("basics", "checkpoint rules"), ("forwarders", "forwarders forwarding"), ("entrances", "intake listen")];
+const INTAKE: Layers = &[("basics", "rules"), ("forwarders", "forwarders forwarding"), ("entrances", "intake listen")];
 const ADMIN: Layers = &[("state", "views dashboards quotes archive services"), ("work", "changes transfer jobs")];
 
 const STORE: Layers = &[

@@ -94,6 +94,14 @@ groups:
         annotations:
           summary: "{{ $value }} forwarders have a backlog; `logmesh hosts` names them"
 
+      - alert: LogmeshForwarderTroubled
+        expr: min by (job) (logmesh_forwarders_troubled) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} forwarders have a problem; `logmesh hosts` shows it"
+
       - alert: LogmeshTokenExpiring
         expr: min by (job) (logmesh_token_expiry_seconds > 0) - time() < 7 * 86400
         labels:

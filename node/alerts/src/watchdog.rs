@@ -29,7 +29,7 @@ pub struct Trends {
 
 /// The problems of one node: a sentence for each [`Trouble`], by its name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Troubles(BTreeMap<String, String>);
+pub struct Troubles(pub BTreeMap<String, String>);
 
 /// A problem that only the node with it can know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use logmesh_base::time::Timestamp;
+pub use logmesh_protocol::forwarding::Report;
+use logmesh_protocol::forwarding::{Details, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -19,38 +20,12 @@ pub struct Enrolment {
     pub nonce: String,
 }
 
-/// The state of a forwarder before the batches of this request.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Report {
-    /// The release of the forwarder.
-    pub version: String,
-    /// The time up to which it has collected and sent everything.
-    pub caught_up: Option<Timestamp>,
-    /// The start of the oldest hour before `caught_up` that has unsent records.
-    pub oldest_unsent: Option<Timestamp>,
-    /// The approximate size of the unsent records on its disk.
-    pub unsent_bytes: u64,
-    /// The batches that it has ever lost before sending them, to its retention or to damage.
-    pub lost_batches: u64,
-    /// How long it keeps records.
-    pub retention_seconds: u64,
-    /// Whether it has sent everything, and now exits.
-    pub has_stopped: bool,
-    /// Whether it has receipts that are not settled.
-    pub has_receipts: bool,
-    /// The [`Terms::digest`] that it knows.
-    pub terms: String,
-    /// The ids of the rules that have recently dropped or sampled its records. `None` from an older release.
-    pub matched_rules: Option<Vec<String>>,
-}
-
 /// The answer of a member on all three routes. Has no `Debug`, because it can contain a credential.
 #[derive(Clone, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 #[schemars(rename = "ForwarderAnswer")]
 pub struct Answer {
-    /// Identifies this start of the member. Never empty. Receipts are valid only within one run.
+    /// Identifies this start of the member. Never empty.
     pub run: String,
     /// Set if only this member has the batches so far. They are confirmed when `settled` reaches this number.
     pub receipt: Option<u64>,
@@ -60,10 +35,16 @@ pub struct Answer {
     pub later: Vec<usize>,
     /// How long to wait before that.
     pub retry_after_seconds: u64,
-    /// Number of records that the member refuses for good.
+    /// Number of records that the member refuses.
     pub refused: u64,
     /// The reason for `later` or `refused`.
     pub reason: Option<String>,
+    /// The tenants with refused records, each with a reason that quotes no record.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub causes: BTreeMap<String, String>,
+    /// The refused records, the fates of receipts, and the orders of operators.
+    #[schemars(with = "Option<Value>")]
+    pub details: Option<Details>,
     /// A new credential.
     pub credential: Option<String>,
     /// Set if the forwarder does not know the present terms.
@@ -88,6 +69,8 @@ pub struct Terms {
     pub report_every_millis: u64,
     /// Number of members that have a confirmed batch: one or two.
     pub copies: u8,
+    /// The longest time for which the mesh keeps records. Zero from release 0.2.0.
+    pub retention_seconds: u64,
     /// Some members that accept forwarders, beginning with the one that answers.
     pub members: Vec<Contact>,
     /// The rules that drop and redact records, by name.
@@ -102,6 +85,15 @@ pub struct Contact {
     pub url: Option<String>,
     /// Its certificate in DER and Base64 for URLs, if no chain belongs to it.
     pub certificate: Option<String>,
+}
+
+impl Answer {
+    /// Takes out the part that concerns batches.
+    pub fn take_reply(&mut self) -> Reply {
+        let Self { receipt, settled, refused, .. } = *self;
+        let later = self.later.iter().filter(|at| **at < BATCHES_MAX).map(|at| *at as u32).collect();
+        Reply { run: self.run.clone(), receipt, settled, later, refused, details: self.details.take() }
+    }
 }
 
 /// Returns the body of a request.

@@ -36,8 +36,12 @@ pub struct Host {
     pub key: Option<String>,
     /// The labels of this key.
     pub labels: BTreeMap<String, String>,
-    /// Sentences about clashes of names, limits, and refused or lost records.
+    /// The sentences of `problems`, and further ones about names, limits and earlier losses.
     pub notes: Vec<String>,
+    /// A text for each kind of problem that a forwarder has, such as `collection`, `clock` or `refused`.
+    pub problems: BTreeMap<String, String>,
+    /// Whether the last report of a forwarder was that of a clean stop.
+    pub has_stopped: bool,
 }
 
 open_enum! {
@@ -55,9 +59,9 @@ open_enum! {
     HostState {
         /// They arrive without delay.
         Live = "live",
-        /// The forwarder reports, but has a backlog.
+        /// The forwarder reports, but some of its logs have not arrived.
         Late = "late",
-        /// The host has fallen silent without stopping cleanly.
+        /// The host has fallen silent, or a forwarder stays away after a clean stop.
         Silent = "silent",
         /// The host has stopped, and had sent everything.
         Stopped = "stopped",
@@ -94,9 +98,11 @@ pub struct Forwarding {
     pub is_outdated: bool,
     /// The size of the requests that members have answered since the start.
     pub sent_bytes: u64,
-    /// The records that members have refused for good since the start.
+    /// The records that members have refused since the start.
     pub refused_records: u64,
-    /// The batches that retention or damage has ever removed before they were sent.
+    /// The unsent batches that wait because members refuse some of their records.
+    pub refused_batches: u64,
+    /// The batches that were ever lost before members had them.
     pub lost_batches: u64,
     /// One sentence for each problem.
     pub problems: Vec<String>,
@@ -165,6 +171,19 @@ pub struct ListedKey {
     pub members: Vec<String>,
 }
 
+/// The answer of [`RESEND_PATH`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(default)]
+pub struct Resending {
+    /// The time from which the mesh may lack the records that it had confirmed, in RFC 3339. `None` if it lacks none.
+    pub since: Option<String>,
+}
+
+/// The kind of the problems of collection.
+pub const COLLECTION: &str = "collection";
+/// The problem of a restored mesh until an operator has decided.
+pub const RESTORED: &str = "the mesh was restored, and lacks what forwarders sent after the backup. Repeat the later \
+    erasures and revocations, and then run `logmesh hosts resend`";
 /// The reason why `strict=forwarders` refuses an answer although no forwarder is late.
 pub const RECENT: &str = "the time range ends after the latest reports of forwarders; ask again soon with the same end";
 /// The label with the id of a forwarder's credential: 16 hexadecimal digits.
@@ -173,5 +192,9 @@ pub const ID_LABEL: &str = "forwarder_id";
 pub const PATH: &str = "/logmesh/v1/hosts";
 /// The route that revokes the credential of a forwarder.
 pub const REVOKE_PATH: &str = "/logmesh/v1/hosts/revoke";
+/// The route that gives up the refused and lost records of a forwarder.
+pub const DISCARD_PATH: &str = "/logmesh/v1/hosts/discard";
+/// The route that makes all forwarders send confirmed records again.
+pub const RESEND_PATH: &str = "/logmesh/v1/hosts/resend";
 /// The route that creates, lists and revokes enrolment keys.
 pub const KEYS_PATH: &str = "/logmesh/v1/enrolment";

@@ -30,6 +30,9 @@ pub fn forwarder(host: &Host) -> Option<String> {
             "the forwarder {name} has been silent for {}; start it again. If the host is gone, run `logmesh hosts revoke {id}`",
             time(host.contact_seconds_ago)
         )),
+        HostState::Late if !host.problems.is_empty() => {
+            Some(format!("some logs of the forwarder {name} do not arrive"))
+        }
         HostState::Late => Some(format!(
             "the forwarder {name} is {} behind; check `logmesh status` and the clock on that host",
             time(host.lag_seconds)

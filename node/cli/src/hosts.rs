@@ -1,11 +1,14 @@
 //! `logmesh hosts`: lists members and forwarders, and revokes the credential of a forwarder.
 
+mod orders;
+
 use std::io::Write;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use logmesh_api::hosts::{Host, HostState, PATH, REVOKE_PATH};
 
+use self::orders::{Discard, Resend};
 use super::client::Target;
 use super::output::{Colour, Paint, human_bytes, human_duration, printable, stdout, table, warn};
 use super::{Exit, Failure};
@@ -33,6 +36,10 @@ pub(super) struct Hosts {
 enum Action {
     /// Revoke the credential of a forwarder on all members. Its stored logs stay
     Revoke(Revoke),
+    /// Give up the records of a forwarder that members refuse or that it has lost, and end the warnings about them
+    Discard(Discard),
+    /// After a restore, make all forwarders send the records that the backup lacks
+    Resend(Resend),
 }
 
 #[derive(Debug, Args)]
@@ -55,10 +62,13 @@ enum Order {
 }
 
 impl Hosts {
-    /// Prints the hosts, or revokes one.
+    /// Prints the hosts, or runs the subcommand.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        if let Some(Action::Revoke(revoke)) = self.action {
-            return revoke.run();
+        match self.action {
+            Some(Action::Revoke(revoke)) => return revoke.run(),
+            Some(Action::Discard(discard)) => return discard.run(),
+            Some(Action::Resend(resend)) => return resend.run(),
+            None => {}
         }
         let client = self.target.client(ANSWER_TIMEOUT)?;
         let hosts = select(client.get(PATH, &[], &[])?.accepted(&client)?.json(&client)?, &self.words, self.sort);

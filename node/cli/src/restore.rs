@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
+use logmesh_api::hosts::RESTORED;
 use logmesh_api::transfer::{ALWAYS, Keeping, StateReport, StateRequest, Volume};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -203,6 +204,11 @@ impl Restore {
         }
         let report = send(false)?;
         report.notes.iter().filter(|note| !preview.notes.contains(note)).for_each(|note| warn(&printable(note)));
+        // An archive can lack the hours before its newest one.
+        let time = chosen.began.or_else(|| Some(windows().max()?.start().saturating_sub(ARCHIVE_LAG)));
+        if request.has_policies && !self.drill && link.insist(|link| link.note_backup(time.unwrap_or_default()))? {
+            warn(RESTORED);
+        }
         Ok(Some(report))
     }
 
@@ -271,6 +277,8 @@ fn show_hours(first: Window, last: Window) -> String {
     format!("from {} until {}", show_time(first.start()), show_time(last.end()))
 }
 
+/// The time before the newest hour of an archive from which forwarders send their records again. A guess.
+const ARCHIVE_LAG: Duration = Duration::from_hours(24);
 const EXAMPLES: &str = "\
 Examples:
   logmesh restore --from /mnt/backup/logs                       # everything of the newest backup

@@ -1,14 +1,19 @@
 //! Decodes the stored batches of a forwarder. They pass the same limits as any push, and get the labels of its credential.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use logmesh_base::batch::Batch;
 use logmesh_base::record::{Chunk, ChunkError, Labels};
-use logmesh_base::time::Timestamp;
+use logmesh_base::segment::Window;
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::{TimeRange, Timestamp};
 use logmesh_base::varint::take_str;
 
 use crate::accepted::Accepted;
 use crate::body::BodyError;
 use crate::collector::{RecordCollector, StreamAt};
-use crate::labels::{self, LabelError, SERVICE_NAME};
+use crate::labels::SERVICE_NAME;
 use crate::level::{DETECTED_LEVEL, Level};
 use crate::limits::Limits;
 use crate::metadata::Metadata;
@@ -18,14 +23,24 @@ pub fn describe(batch: &[u8]) -> Result<(&str, u64), BodyError> {
     read(batch).map(|batch| (batch.tenant, batch.chunks.iter().map(|chunk| u64::from(chunk.record_count())).sum()))
 }
 
+/// The records of a batch that break a limit.
+#[derive(Debug, Default)]
+pub struct Rejections {
+    /// Their indexes, except for those that have expired.
+    pub records: SeqSet,
+    /// Number of all records of the batch.
+    pub of: u32,
+}
+
 /// Decodes uncompressed batches. Every stream gets the labels `stamps`, which count for no limit. Another value of such a
-/// label becomes the metadata `sent_NAME`.
+/// label becomes the metadata `sent_NAME`. The mesh keeps no records from before `expired`.
 pub fn decode(
     batches: &[Vec<u8>],
     stamps: &[(String, String)],
     limits: &Limits,
     now: Timestamp,
-) -> Result<Accepted, BodyError> {
+    expired: Timestamp,
+) -> Result<(Accepted, Vec<Rejections>), BodyError> {
     // A batch contains several pushes.
     let limits = Limits {
         streams_max: PARTS_MAX,
@@ -33,24 +48,44 @@ pub fn decode(
         ..limits.clone()
     };
     let collector = RecordCollector::new(&limits, now).expecting(batches.iter().map(Vec::len).sum());
-    let mut decoder = Decoder { collector, metadata: Metadata::new(&limits), stamps };
+    // The forwarder has already added `service_name`.
+    let with_service = Limits { label_names_max: limits.label_names_max + 1, ..limits.clone() };
+    let mut decoder = Decoder { collector, metadata: Metadata::new(&limits), stamps, with_service, expired };
+    let mut all = Vec::new();
     for batch in batches {
-        read(batch)?.chunks.iter().try_for_each(|chunk| decoder.add(chunk))?;
+        let mut rejections = Rejections::default();
+        read(batch)?.chunks.iter().try_for_each(|chunk| decoder.add(chunk, &mut rejections))?;
+        all.push(rejections);
     }
-    Ok(decoder.collector.finish())
+    Ok((decoder.collector.finish(), all))
+}
+
+/// Returns the times of the records of uncompressed batches: one range for each hour.
+pub fn ranges(batches: &[Vec<u8>]) -> Vec<TimeRange> {
+    let mut ranges = BTreeMap::new();
+    for chunk in batches.iter().filter_map(|batch| read(batch).ok()).flat_map(|batch| batch.chunks) {
+        for start in chunk.records().map_while(Result::ok).map(|record| record.timestamp) {
+            let end = start.saturating_add(Duration::from_nanos(1));
+            let range = ranges.entry(Window::of(start)).or_insert(TimeRange { start, end });
+            *range = TimeRange { start: range.start.min(start), end: range.end.max(end) };
+        }
+    }
+    ranges.into_values().collect()
 }
 
 struct Decoder<'a> {
     collector: RecordCollector<'a>,
     metadata: Metadata,
     stamps: &'a [(String, String)],
+    with_service: Limits,
+    expired: Timestamp,
 }
 
 /// A stream, and the metadata that its replaced labels become.
 type Stream = (StreamAt, Vec<(String, String)>);
 
 impl<'a> Decoder<'a> {
-    fn add(&mut self, chunk: &Chunk<'a>) -> Result<(), BodyError> {
+    fn add(&mut self, chunk: &Chunk<'a>, rejections: &mut Rejections) -> Result<(), BodyError> {
         let streams = chunk.streams.iter().map(|labels| self.stream(labels)).collect::<Result<Vec<_>, _>>()?;
         let mut last = None;
         for record in chunk.records() {
@@ -61,7 +96,12 @@ impl<'a> Decoder<'a> {
                 replaced.iter().for_each(|(name, value)| self.metadata.put(name, value));
             }
             let line = str::from_utf8(record.line).map_err(malformed)?;
+            let before = self.collector.rejected().count;
             self.collector.push(*stream, record.timestamp.as_nanos(), &self.metadata, line)?;
+            if self.collector.rejected().count > before && record.timestamp >= self.expired {
+                rejections.records.insert(rejections.of);
+            }
+            rejections.of += 1;
         }
         Ok(())
     }
@@ -72,7 +112,9 @@ impl<'a> Decoder<'a> {
         let replaced = stamps.iter().filter_map(|(name, stamp)| {
             sent.value(name).filter(|value| value != stamp).map(|value| (format!("sent_{name}"), value.to_owned()))
         });
-        Ok((self.collector.stream(bytes, || stamp(&sent, stamps, limits)), replaced.collect()))
+        let limits = if sent.value(SERVICE_NAME).is_some() { &self.with_service } else { limits };
+        let read = || Ok(sent.iter().map(owned).collect());
+        Ok((self.collector.stream_within(bytes, limits, read, |labels| stamp(&labels, stamps)), replaced.collect()))
     }
 
     /// Leaves out the level that the forwarder has added, because the collector adds it again.
@@ -88,13 +130,13 @@ impl<'a> Decoder<'a> {
     }
 }
 
-fn stamp(sent: &Labels, stamps: &[(String, String)], limits: &Limits) -> Result<Labels, LabelError> {
-    let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
-    // The forwarder has already added `service_name`.
-    let label_names_max = limits.label_names_max + usize::from(sent.value(SERVICE_NAME).is_some());
-    let checked = labels::check(sent.iter().map(owned).collect(), &Limits { label_names_max, ..limits.clone() })?;
-    let kept = checked.iter().filter(|(name, _)| stamps.iter().all(|(stamped, _)| stamped != name));
-    Ok(Labels::new(kept.map(owned).chain(stamps.iter().cloned())))
+fn stamp(labels: &Labels, stamps: &[(String, String)]) -> Labels {
+    let kept = labels.iter().filter(|(name, _)| stamps.iter().all(|(stamped, _)| stamped != name));
+    Labels::new(kept.map(owned).chain(stamps.iter().cloned()))
+}
+
+fn owned((name, value): (&str, &str)) -> (String, String) {
+    (name.to_owned(), value.to_owned())
 }
 
 fn read(batch: &[u8]) -> Result<Batch<'_>, BodyError> {
@@ -139,7 +181,7 @@ mod tests {
 
     fn forwarded(chunks: &[Bytes], stamps: &[(&str, &str)]) -> Vec<Bytes> {
         let stamps = Vec::from_iter(stamps.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-        decode(&[batch(chunks)], &stamps, &Limits::default(), NOW).unwrap().groups.remove(0).chunks
+        decode(&[batch(chunks)], &stamps, &Limits::default(), NOW, NOW).unwrap().0.groups.remove(0).chunks
     }
 
     #[test]
@@ -184,7 +226,7 @@ mod tests {
             let mut bytes = batch(&stored(&[("host", "a")], &[("k", "v")], "line"));
             let at = at % bytes.len();
             bytes[at] = byte;
-            let _ = decode(&[bytes], &[("host".to_owned(), "b".to_owned())], &Limits::default(), NOW);
+            let _ = decode(&[bytes], &[("host".to_owned(), "b".to_owned())], &Limits::default(), NOW, NOW);
         }
     }
 }

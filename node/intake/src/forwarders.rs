@@ -4,28 +4,27 @@
 pub mod cluster;
 pub mod key;
 pub mod roster;
-pub mod row;
 pub mod rules;
 pub mod terms;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread::available_parallelism;
 
 use logmesh_api::forwarding::Contact;
+use logmesh_protocol::forwarding::{Claim, Fate, Receipts};
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::replica::Replica;
 use logmesh_runtime::config::Config;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_runtime::policies::Policies;
+use logmesh_store::{Commit, Store};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 use self::cluster::Cluster;
 use self::key::Keys;
 use self::roster::Roster;
-use crate::checkpoint::Checkpoint;
 
 /// The state that requests and jobs share.
 #[expect(missing_docs, reason = "the names explain themselves")]
@@ -43,8 +42,7 @@ pub struct Forwarders {
     pub decoders: Arc<Semaphore>,
     pub cluster: Option<Cluster>,
     keys: Mutex<Arc<Keys>>,
-    receipts: AtomicU64,
-    settled: tokio::sync::Mutex<Checkpoint<u64>>,
+    pub receipts: Arc<Mutex<Receipts>>,
 }
 
 impl Forwarders {
@@ -59,8 +57,7 @@ impl Forwarders {
             decoders: Arc::new(Semaphore::new(available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)))),
             cluster: Cluster::of(config),
             keys: Mutex::default(),
-            receipts: AtomicU64::new(0),
-            settled: tokio::sync::Mutex::default(),
+            receipts: Arc::default(),
         }
     }
 
@@ -75,19 +72,36 @@ impl Forwarders {
         cached.clone()
     }
 
-    /// Returns a receipt for all that this member has stored so far.
-    pub fn issue_receipt(&self) -> u64 {
-        self.receipts.fetch_add(1, Ordering::SeqCst) + 1
+    /// Reads the receipts of earlier runs. Without them, forwarders only send some batches again.
+    pub fn read_receipts(&self, store: &Store) {
+        let saved = store.setting(RECEIPTS_KEY).ok().flatten().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        *self.receipts.lock() = Receipts::new(self.run.clone(), saved.unwrap_or_default());
     }
 
-    /// Returns the latest receipt whose records are on a second member, too.
-    pub async fn settled(&self, mesh: &Mesh) -> u64 {
-        let mut checkpoint = self.settled.lock().await;
-        let latest = self.receipts.load(Ordering::SeqCst);
-        let uncopied = mesh.ask(|replica: &Replica, _| replica.uncopied()).await;
-        uncopied.and_then(|uncopied| checkpoint.advance(latest, uncopied)).unwrap_or(0)
+    /// Saves the receipts, so that they outlive this run.
+    pub async fn save_receipts(&self, store: &Store) {
+        let (reply, saved) = oneshot::channel();
+        {
+            // The lock keeps the writes in order.
+            let receipts = self.receipts.lock();
+            let changes = vec![(RECEIPTS_KEY.to_owned(), serde_json::to_vec(&receipts.list()).unwrap_or_default())];
+            store.commit_with(Commit::Append(Vec::new()), changes.into(), Box::new(|_| _ = reply.send(())));
+        }
+        _ = saved.await;
+    }
+
+    /// Returns the latest receipt of this run whose records are on a second member, and the fates of `claims`.
+    pub async fn judge(&self, mesh: &Mesh, claims: Vec<Claim>) -> (u64, Vec<Fate>) {
+        let receipts = self.receipts.clone();
+        let judged = mesh.ask(move |replica, now| {
+            let mut receipts = receipts.lock();
+            (receipts.settle(replica), receipts.judge(replica, now.instant, &claims))
+        });
+        judged.await.unwrap_or_default()
     }
 }
 
+/// The key of the receipts in the store.
+const RECEIPTS_KEY: &str = "receipts";
 /// The gossip fact of a member that exchanges the rows of forwarders.
 pub const FACT: &str = "forwarders";

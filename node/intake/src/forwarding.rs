@@ -1,9 +1,8 @@
 //! The role of a forwarder: a mesh of one that sends its batches to members. This file has what its job shares with the
-//! intake and the status. A forwarder must never delete a batch that members have not confirmed without counting it.
+//! intake and the status. A forwarder must never delete a batch that members have not confirmed.
 
 mod enrol;
 mod link;
-mod outbox;
 mod request;
 pub mod role;
 mod route;
@@ -11,6 +10,7 @@ mod saved;
 pub mod sender;
 mod session;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -19,6 +19,7 @@ use logmesh_api::forwarding::Terms;
 use logmesh_api::hosts;
 use logmesh_runtime::config::show_size;
 use logmesh_runtime::policies::PolicyTable;
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -40,6 +41,8 @@ pub struct Forwarding {
     /// The rules that have recently matched. Members see none of the dropped records, so reports list these rules.
     pub(crate) matches: Arc<Matches>,
     progress: watch::Sender<Progress>,
+    /// The problems of the node besides its delivery, by their kinds.
+    pub troubles: Mutex<BTreeMap<String, String>>,
     /// Wakes the job.
     stored: Notify,
     /// Number of pushes that wait for copies on members.
@@ -54,12 +57,17 @@ pub struct Forwarding {
 struct Progress {
     /// Without the details in `refusal`.
     status: hosts::Forwarding,
-    /// The reason for recently refused records. It can quote them.
+    /// The reason why records are refused. It can quote them.
     refusal: Option<String>,
+    /// Whether the unconfirmed records fill the budget.
+    is_full: bool,
+    /// The tenants whose refused records fill their share of it.
+    blocked: BTreeSet<String>,
     /// The time before which all stored batches are counted.
     counted_until: Option<Instant>,
-    /// The time before which all stored batches have reached a member.
+    /// The times before which all stored batches but the refused ones have reached a member, and are confirmed.
     sent_until: Option<Instant>,
+    copied_until: Option<Instant>,
     /// The time before which all stored batches are confirmed.
     confirmed_until: Option<Instant>,
 }
@@ -78,6 +86,12 @@ pub enum Closed {
         show_size(*disk_max)
     )]
     Budget { disk_max: u64 },
+    /// The refused records fill their share of the budget, and some belong to this tenant.
+    #[error(
+        "members refuse records of the tenant {tenant:?}, which fill half of forward.disk_max; new ones must wait until \
+         the cause has gone, or until `logmesh hosts discard` gives them up"
+    )]
+    Refused { tenant: String },
 }
 
 impl Forwarding {
@@ -91,6 +105,7 @@ impl Forwarding {
             matches: Arc::default(),
             progress: watch::Sender::default(),
             stored: Notify::new(),
+            troubles: Mutex::default(),
             waiting: AtomicUsize::new(0),
             ending: CancellationToken::new(),
             is_collected: AtomicBool::new(false),
@@ -104,8 +119,16 @@ impl Forwarding {
         if let Some(terms) = self.terms.borrow().as_ref().filter(is_foreign) {
             return Err(Closed::Tenant { tenant: tenant.to_owned(), allowed: terms.tenants.join(", ") });
         }
-        let is_full = self.progress.borrow().status.unconfirmed_bytes >= self.disk_max;
-        if is_full { Err(Closed::Budget { disk_max: self.disk_max }) } else { Ok(()) }
+        let progress = self.progress.borrow();
+        if progress.blocked.contains(tenant) {
+            return Err(Closed::Refused { tenant: tenant.to_owned() });
+        }
+        if progress.is_full { Err(Closed::Budget { disk_max: self.disk_max }) } else { Ok(()) }
+    }
+
+    /// Returns the longest time for which the mesh may keep records.
+    pub(crate) fn mesh_retention(&self) -> Duration {
+        self.terms.borrow().as_ref().map_or(UNKNOWN_RETENTION, |terms| Duration::from_secs(terms.retention_seconds))
     }
 
     /// Returns the rules of the mesh.
@@ -132,13 +155,12 @@ impl Forwarding {
         let (stored, _waiting) = (Some(Instant::now()), Waiting::new(&self.waiting));
         let failures = |progress: &Progress| (progress.status.refused_records, progress.status.lost_batches);
         let before = failures(&self.progress.borrow());
-        self.wait_until(COPIES_WAIT, |now| stored < if wanted > 2 { now.confirmed_until } else { now.sent_until })
-            .await;
+        self.wait_until(COPIES_WAIT, |now| stored < if wanted > 2 { now.copied_until } else { now.sent_until }).await;
         let (now, confirming) = (self.progress.borrow(), self.terms.borrow().as_ref().map_or(1, |terms| terms.copies));
         match () {
             // The refused or lost records may be these.
             () if failures(&now) != before => 1,
-            () if stored < now.confirmed_until => 1 + confirming.clamp(1, COPIES_MAX - 1),
+            () if stored < now.copied_until => 1 + confirming.clamp(1, COPIES_MAX - 1),
             () => 1 + u8::from(stored < now.sent_until),
         }
     }
@@ -162,7 +184,7 @@ impl Forwarding {
         let mut status = progress.status.clone();
         status.problems.extend(progress.refusal.as_ref().map(|reason| {
             let reason = if reads_all { reason } else { "the details need a token that can read all tenants" };
-            format!("members have refused {} records for good: {reason}", status.refused_records)
+            format!("members refuse records in {} batches, which wait on this host: {reason}", status.refused_batches)
         }));
         hosts::Forwarding { sent_bytes: if reads_all { status.sent_bytes } else { 0 }, ..status }
     }
@@ -210,6 +232,8 @@ impl Drop for Waiting<'_> {
 
 /// Maximum copies that a push can ask for: one on the forwarder, and two on members.
 pub const COPIES_MAX: u8 = 3;
+/// The retention that a forwarder assumes for its mesh until it has enrolled.
+const UNKNOWN_RETENTION: Duration = Duration::from_hours(3660 * 24);
 /// How long a push waits for its copies on members.
 const COPIES_WAIT: Duration = Duration::from_secs(5);
 /// How long the status waits for the latest batches to be counted.

@@ -4,6 +4,7 @@
 mod drops;
 mod enforce;
 mod error;
+mod known;
 mod rewrite;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -27,6 +28,7 @@ use tokio::sync::{oneshot, watch};
 
 use self::enforce::{Rules, charge_waste, enforce};
 pub use self::error::IntakeError;
+pub use self::known::Known;
 use crate::forwarding::Forwarding;
 use crate::rules::Rule;
 use crate::rules::idle::Matches;
@@ -226,7 +228,7 @@ impl Intake {
         }
         let (tenant, rules) = (admitted.tenant.clone(), self.rules.clone());
         let decoder = tenant.start_decoding().await?;
-        let classifier = self.policies.retention().classifier(&tenant.name, self.settings.current().retention);
+        let classifier = self.classifier(&tenant.name);
         // Collection has no sender that could try again, so it stores whatever may be timely.
         let is_collected = !admitted.positions.is_empty();
         let doubt = if is_collected { self.doubted_time().await } else { Duration::ZERO };
@@ -254,6 +256,12 @@ impl Intake {
         effects.matched().for_each(|rule| self.matches.add(&rule.id, now));
         let dropped = self.rules.count_drops(&tenant.name, &effects);
         Ok(Stored { accepted, dropped, copies, postponed, warnings: effects.report(&tenant, &self.metrics) })
+    }
+
+    /// Returns the retention classes of a tenant. A forwarder also takes the older records that its mesh would keep.
+    pub fn classifier(&self, tenant: &str) -> Classifier {
+        let of_mesh = self.forwarding.as_ref().map_or(Duration::ZERO, |forwarding| forwarding.mesh_retention());
+        self.policies.retention().classifier(tenant, self.settings.current().retention.max(of_mesh))
     }
 
     /// Returns the limits for records. Records older than the longest retention are rejected, because they would be

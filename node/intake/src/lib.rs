@@ -1,10 +1,9 @@
 //! Takes logs in: rules, limits, listeners, and both ends of forwarding. This crate must not know queries or serve HTTP.
 
-mod checkpoint;
 pub mod forwarders;
 pub mod forwarding;
 mod intake;
 pub mod listen;
 pub mod rules;
 
-pub use intake::{Admitted, Delivery, Intake, IntakeError, Stored, run_blocking, run_decoder};
+pub use intake::{Admitted, Delivery, Intake, IntakeError, Known, Stored, run_blocking, run_decoder};

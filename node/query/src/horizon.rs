@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use logmesh_api::hosts::{ALL_TENANTS, RECENT, includes};
+use logmesh_api::hosts::{ALL_TENANTS, RECENT, RESTORED, includes};
 use logmesh_api::problems::to_the_second;
 use logmesh_logql::parse_selector;
+use logmesh_protocol::forwarding::{Cause, Lack};
 use logmesh_protocol::query::{Arrival, Completeness, Forwarded};
-use logmesh_protocol::time::Timestamp;
+use logmesh_protocol::time::{TimeRange, Timestamp};
 
 use super::error::QueryError;
 use super::tenants::Scope;
@@ -29,13 +30,15 @@ pub enum Horizon {
 pub struct Lateness {
     /// Whether this member has heard what the others know.
     pub is_current: bool,
-    /// The late and silent forwarders, beginning with the one that is furthest behind.
+    /// The forwarders whose records may be missing, beginning with the one that is furthest behind.
     pub late: Vec<LateForwarder>,
+    /// The end of the time that a restored mesh lacks, until an operator has decided whether forwarders send their records again.
+    pub restored: Option<Timestamp>,
     /// For each tenant, the time up to which the logs of all its other forwarders have arrived.
     pub live_until: BTreeMap<String, Timestamp>,
 }
 
-/// A forwarder that is late or silent.
+/// A forwarder whose records may be missing.
 #[derive(Debug)]
 pub struct LateForwarder {
     /// Its name.
@@ -44,10 +47,10 @@ pub struct LateForwarder {
     pub tenants: Vec<String>,
     /// The labels that all its streams have.
     pub stamps: Vec<(String, String)>,
-    /// The time up to which its logs have arrived; none if it has never caught up.
+    /// The earliest time in `lacks`.
     pub included_until: Option<Timestamp>,
-    /// Its last contact, if it is silent.
-    pub silent_since: Option<Timestamp>,
+    /// The reasons, the main one first.
+    pub lacks: Vec<Lack>,
 }
 
 impl Horizon {
@@ -69,7 +72,7 @@ impl Horizon {
 
 impl Lateness {
     fn judge(&self, scope: &Scope, work: &Work) -> Option<Forwarded> {
-        let (end, mut forwarded) = (work.range().end, Forwarded::default());
+        let (TimeRange { start, end }, mut forwarded) = (work.range(), Forwarded::default());
         let is_beyond = |tenant: &String| {
             let keys = [tenant, ALL_TENANTS].into_iter().filter(|key| includes(&[(*key).to_owned()], tenant));
             keys.filter_map(|key| self.live_until.get(key)).any(|until| *until < end)
@@ -79,9 +82,16 @@ impl Lateness {
         }
         let behind = &self.late[..self.late.partition_point(|late| late.included_until < Some(end))];
         let selectors = work.selectors(behind.is_empty())?;
+        if self.restored > Some(start) && scope.tenants.iter().any(|tenant| includes(&[ALL_TENANTS.to_owned()], tenant))
+        {
+            (forwarded.arrival, forwarded.late_count) = (Arrival::Late, 1);
+            forwarded.named.insert(ALL_HOSTS.to_owned(), (RESTORED.to_owned(), None));
+        }
         let allowed =
             scope.selector.as_deref().filter(|_| !behind.is_empty()).and_then(|text| parse_selector(text).ok());
         for late in behind.iter().filter(|late| scope.tenants.iter().any(|tenant| includes(&late.tenants, tenant))) {
+            let lacks = || late.lacks.iter().filter(|lack| lack.included_until < Some(end) && start < lack.end);
+            let Some(main) = lacks().next() else { continue };
             let stamp =
                 |name: &str| late.stamps.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str());
             let is_allowed = allowed.as_ref().map_or(Some(true), |allowed| allowed.decide(stamp));
@@ -92,7 +102,9 @@ impl Lateness {
                 // A reader learns the name of a host only if it may read all its logs in a tenant.
                 forwarded.late_count += usize::from(is_allowed == Some(true));
                 if is_allowed == Some(true) && forwarded.named.len() < NAMED_MAX {
-                    forwarded.named.insert(late.host.clone(), (late.warning(), late.included_until));
+                    let lack =
+                        Lack { included_until: lacks().map(|lack| lack.included_until).min().flatten(), ..*main };
+                    forwarded.named.insert(late.host.clone(), (warning(&late.host, lack), lack.included_until));
                 }
             }
         }
@@ -100,19 +112,22 @@ impl Lateness {
     }
 }
 
-impl LateForwarder {
-    fn warning(&self) -> String {
-        let state = self
-            .silent_since
-            .map_or("is late".to_owned(), |since| format!("has been silent since {}", to_the_second(since)));
-        let included = match self.included_until {
-            Some(until) => format!("its records are included up to {}", to_the_second(until)),
-            None => "it has never caught up, so any of its records may be missing".to_owned(),
-        };
-        format!("the forwarder {} {state}; {included}", self.host)
+fn warning(host: &str, Lack { included_until, end, cause }: Lack) -> String {
+    let state = match cause {
+        Cause::Cloned => "shares its credential with a copy of its host".to_owned(),
+        Cause::Silent(since) => format!("has been silent since {}", to_the_second(since)),
+        Cause::Late => "is late".to_owned(),
+        Cause::Restored => "has not sent its records again since the restore".to_owned(),
+        Cause::Lost => format!("may have lost records from before {}", to_the_second(end)),
+    };
+    match included_until {
+        Some(until) => format!("the forwarder {host} {state}; its records are included up to {}", to_the_second(until)),
+        None => format!("the forwarder {host} {state}; any of its records may be missing"),
     }
 }
 
+/// Stands for all forwarders in `late_forwarders`.
+const ALL_HOSTS: &str = "*";
 const OWN_HOST: &str = "this node is a forwarder, so the answer has only the logs that this host still keeps";
 /// Maximum forwarders that an answer names.
 const NAMED_MAX: usize = 10;

@@ -161,7 +161,7 @@ impl App {
         health.ready.set(i64::from(self.unready_reason().is_none()));
         health.copies.set(i64::from(self.settings.current().copies));
         health.undecryptable_sources.set(number(self.gossip.undecryptable_sources().len() as u64));
-        self.count_forwarders().into_iter().for_each(|(state, count)| health.set_forwarders(state, number(count)));
+        self.count_forwarders();
         let Some(Overview { members, segments, repair }) = status::overview(self).await else { return };
         let word = |member: &Member| MemberState::WORDS.iter().copied().find(|word| *word == member.state.word());
         health.set_members(MemberState::WORDS, members.iter().filter_map(word));

@@ -17,7 +17,9 @@ use logmesh_api::status::{Member, MemberState};
 use logmesh_intake::IntakeError;
 use logmesh_intake::forwarders::cluster::{Proved, is_pod_token};
 use logmesh_intake::forwarders::key::{Claims, Identity, Key, Keys};
+use logmesh_protocol::forwarding::Details;
 use logmesh_protocol::replica::Replica;
+use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::config::check_node_name;
 use logmesh_runtime::mesh::NodeState;
@@ -60,7 +62,7 @@ pub(super) async fn report(State(app): State<SharedApp>, request: Request) -> Re
     if !batches.is_empty() {
         return Err(Refused::bad_request(format!("send batches to {}", forwarding::BATCHES_PATH)));
     }
-    apply(&app, &identity, &report);
+    apply(&app, &identity, &report, Clock::timestamp());
     Ok(Json(answer(&app, &identity, &report, None).await))
 }
 
@@ -68,22 +70,16 @@ pub(super) async fn report(State(app): State<SharedApp>, request: Request) -> Re
 pub(super) async fn batches(State(app): State<SharedApp>, request: Request) -> Result<Json<Answer>, Refused> {
     let (parts, body) = request.into_parts();
     let turn = Turn::begin(&app, identify(&app, &parts)?)?;
-    let mut share = app.intake.share();
+    let (mut share, began) = (app.intake.share(), Clock::timestamp());
     let body = body::read(&parts.headers, body, batches::BODY_BYTES_MAX, &mut share).await?;
     app.metrics.on_body(batches::PROTOCOL, body.len());
     let (report, packed) = forwarding::decode(&body).map_err(Refused::bad_request)?;
     let (packed, identity) = (packed.into_iter().map(|batch| body.slice_ref(batch)).collect(), turn.identity.clone());
-    apply(&app, &identity, &report);
+    apply(&app, &identity, &report, began);
     // A forwarder that hangs up must not escape its limits, so this runs to its end.
-    let outcome = tokio::spawn(turn.store(packed, share)).await.map_err(|_| IntakeError::Bug)??;
-    let receipt = outcome.has_one_copy.then(|| app.forwarders.issue_receipt());
-    Ok(Json(Answer {
-        later: outcome.later,
-        retry_after_seconds: outcome.retry_after.as_secs_f64().ceil() as u64,
-        refused: outcome.refused,
-        reason: outcome.reason,
-        ..answer(&app, &identity, &report, receipt).await
-    }))
+    let outcome = tokio::spawn(turn.store(report.clone(), packed, share)).await.map_err(|_| IntakeError::Bug)??;
+    let receipt = outcome.has_one_copy.then(|| app.forwarders.receipts.lock().issue());
+    Ok(Json(outcome.add_to(answer(&app, &identity, &report, receipt).await)))
 }
 
 /// Returns the tokens of a node that accepts forwarders, or why it accepts none.
@@ -211,20 +207,31 @@ async fn take_key(app: &App, parts: &Parts, key: &Key, claims: &Claims) -> Resul
     Err(unauthorized(app, parts, sentence))
 }
 
-fn apply(app: &App, identity: &Identity, report: &Report) {
-    let now = Clock::timestamp();
-    app.forwarders.roster.lock().update(&identity.claims, now, |row| row.apply(report, now));
+fn apply(app: &App, identity: &Identity, report: &Report, began: Timestamp) {
+    let mut roster = app.forwarders.roster.lock();
+    roster.update(&identity.claims, Clock::timestamp(), |row| row.apply(report, began));
+    roster.table.on_report(&identity.claims.id, report);
+    drop(roster);
     app.intake.on_matched_elsewhere(report.matched_rules.as_deref());
 }
 
 async fn answer(app: &App, identity: &Identity, report: &Report, receipt: Option<u64>) -> Answer {
-    let forwarders = &app.forwarders;
+    let (forwarders, keys) = (&app.forwarders, app.forwarders.keys(&app.policies));
+    let (settled, fates) = match report.has_receipts || receipt.is_some() {
+        true => forwarders.judge(&app.mesh, report.claims.clone()).await,
+        false => Default::default(),
+    };
+    if receipt > Some(settled) {
+        forwarders.save_receipts(&app.store).await;
+    }
+    let orders = forwarders.roster.lock().table.orders(&identity.claims.id, report, keys.resend);
     Answer {
         run: forwarders.run.clone(),
         receipt,
-        settled: if report.has_receipts || receipt.is_some() { forwarders.settled(&app.mesh).await } else { 0 },
+        settled,
+        details: Some(Details { member: receipt.map(|_| app.node), clock: Clock::timestamp(), fates, ..orders }),
         credential: identity.renewed(Clock::timestamp()),
-        terms: app.terms(&forwarders.keys(&app.policies), identity, &report.terms),
+        terms: app.terms(&keys, identity, &report.terms),
         ..Answer::default()
     }
 }

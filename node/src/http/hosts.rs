@@ -1,17 +1,18 @@
-//! `/logmesh/v1/hosts` lists members and forwarders, and revokes forwarders. `/logmesh/v1/enrolment` manages their keys.
+//! `/logmesh/v1/hosts` lists members and forwarders, and takes orders for forwarders. `/logmesh/v1/enrolment` manages their keys.
 
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
-use logmesh_api::hosts::{Host, HostState, ListedKey, Role};
+use logmesh_api::hosts::{Host, HostState, ListedKey, Resending, Role};
 use logmesh_api::status::{Member, MemberState};
 use logmesh_intake::forwarders::FACT;
-use logmesh_intake::forwarders::key::{CLOSED_ROWS, CLUSTER_KEY, Key, Keys, LIFETIME, REVOKED_ROWS};
+use logmesh_intake::forwarders::key::{CLOSED_ROWS, CLUSTER_KEY, Key, Keys, LIFETIME, RESEND_ROW, REVOKED_ROWS};
 use logmesh_intake::forwarders::terms;
 use logmesh_intake::{IntakeError, run_blocking};
-use logmesh_runtime::clock::Clock;
+use logmesh_protocol::forwarding::Resend;
+use logmesh_runtime::clock::{Clock, rfc3339};
 
 use super::body::read_form;
 use super::caller::Caller;
@@ -34,9 +35,19 @@ pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result
 pub(super) async fn revoke(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Result<Json<Vec<Host>>, Refused> {
     let params = Params::read_known(&uri, &["host"])?;
     let wanted = params.required("host")?;
-    let found =
-        app.listed_forwarders(caller.grant()).into_iter().filter(|host| host.id == wanted || host.name == wanted);
-    let host = only(found.collect(), |host| &host.id, "forwarder", "`logmesh hosts` lists them")?;
+    let mut found = find(&app, &caller, wanted);
+    // A credential works without a row, as after a restore.
+    let is_id = wanted.len() == ID_DIGITS && wanted.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
+    if found.is_empty() && is_id {
+        found.push(Host {
+            name: "unknown".to_owned(),
+            id: wanted.to_owned(),
+            role: Role::Forwarder,
+            ..Host::default()
+        });
+    }
+    let advice = "`logmesh hosts` lists them, and the label forwarder_id of a record has the id of its host";
+    let host = only(found, |host| &host.id, "forwarder", advice)?;
     // A member that is cut off still renews the credential.
     let expires = Clock::timestamp().saturating_add(4 * LIFETIME);
     app.policies.put(&format!("{REVOKED_ROWS}{}", host.id), "1".to_owned(), Some(expires)).await?;
@@ -46,6 +57,47 @@ pub(super) async fn revoke(State(app): State<SharedApp>, caller: Caller, uri: Ur
     }
     app.publish_lateness(&app.forwarders.keys(&app.policies));
     Ok(Json(vec![host]))
+}
+
+/// `POST /logmesh/v1/hosts/discard?host=…`. Answers with the host as it was before.
+pub(super) async fn discard(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Result<Json<Host>, Refused> {
+    let params = Params::read_known(&uri, &["host", "dry_run"])?;
+    let found = find(&app, &caller, params.required("host")?);
+    let host = only(found, |host| &host.id, "forwarder", "`logmesh hosts` lists them")?;
+    if !params.flag("dry_run")? {
+        app.forwarders.roster.lock().table.discard(&host.id);
+        app.publish_lateness(&app.forwarders.keys(&app.policies));
+    }
+    Ok(Json(host))
+}
+
+/// `POST /logmesh/v1/hosts/resend`
+pub(super) async fn resend(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Resending>, Refused> {
+    let params = Params::read_known(&uri, &["since", "skip", "backup", "dry_run"])?;
+    let (keys, at, skips) = (app.forwarders.keys(&app.policies), Clock::timestamp(), params.flag("skip")?);
+    let open = keys.resend.filter(|order| !order.is_agreed);
+    let earliest = |since| open.map_or(since, |order| order.since.min(since));
+    let order = match (params.timestamp("backup")?, params.duration("since")?) {
+        (Some(backup), _) => {
+            // Backups have no roster, so a mesh that knew a forwarder back then has not lost its stores.
+            let has_survived = app.forwarders.roster.lock().table.all().any(|row| row.since < backup);
+            (!keys.by_id.is_empty() && !has_survived).then(|| Resend { since: earliest(backup), at, is_agreed: false })
+        }
+        (None, Some(time)) => Some(Resend { since: earliest(at.saturating_sub(time)), at, is_agreed: true }),
+        (None, None) if skips => keys.resend,
+        (None, None) => open.map(|order| Resend { is_agreed: true, ..order }),
+    };
+    let is_dry_run = params.flag("dry_run")?;
+    match order.filter(|_| !is_dry_run) {
+        Some(_) if skips => app.policies.remove(RESEND_ROW).await?,
+        Some(order) => {
+            let expires = order.is_agreed.then(|| at.saturating_add(LIFETIME));
+            app.policies.put(RESEND_ROW, serde_json::json!(order).to_string(), expires).await?;
+        }
+        None => {}
+    }
+    app.publish_lateness(&app.forwarders.keys(&app.policies));
+    Ok(Json(Resending { since: order.map(|order| rfc3339(order.since)) }))
 }
 
 /// `GET /logmesh/v1/enrolment`
@@ -97,6 +149,13 @@ pub(super) async fn revoke_key(State(app): State<SharedApp>, uri: Uri) -> Result
     }
     app.publish_lateness(&app.forwarders.keys(&app.policies));
     Ok(Json(ListedKey { closed: Some("revoked".to_owned()), ..listed }))
+}
+
+/// Returns the listed forwarders with a name or an id, or else the forgotten ones, which can still write.
+fn find(app: &App, caller: &Caller, wanted: &str) -> Vec<Host> {
+    let mut listed = app.listed_forwarders(caller.grant());
+    listed.retain(|host| host.id == wanted || host.name == wanted);
+    if listed.is_empty() { app.any_forwarders(|row| row.id == wanted || row.host == wanted) } else { listed }
 }
 
 fn of_member(member: Member, shows_volume: bool) -> Host {
@@ -152,6 +211,7 @@ fn only<T>(mut found: Vec<T>, id: impl Fn(&T) -> &String, noun: &str, advice: &s
 const TERMS_BYTES_MAX: usize = 16 << 10;
 /// Maximum members whose addresses and certificates come with a key. Forwarders learn of others later.
 const CERTIFICATES_MAX: usize = 3;
+const ID_DIGITS: usize = 16;
 const IDS_SHOWN_MAX: usize = 10;
 /// How long a key that works once is still listed after it has expired unused.
 const LISTED_UNUSED: Duration = Duration::from_hours(7 * 24);

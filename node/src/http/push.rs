@@ -282,7 +282,7 @@ impl From<IntakeError> for Refused {
             IntakeError::Limit(exceeded) => return exceeded.into(),
             IntakeError::Memory => StatusCode::TOO_MANY_REQUESTS,
             IntakeError::Forwarder(Closed::Tenant { .. }) => StatusCode::FORBIDDEN,
-            IntakeError::DiskFull { .. } | IntakeError::Forwarder(Closed::Budget { .. }) => {
+            IntakeError::DiskFull { .. } | IntakeError::Forwarder(Closed::Budget { .. } | Closed::Refused { .. }) => {
                 StatusCode::INSUFFICIENT_STORAGE
             }
             IntakeError::Bug => StatusCode::INTERNAL_SERVER_ERROR,

@@ -15,6 +15,7 @@ use logmesh_api::transfer::{ArchiveOffer, StateRequest, decode, encode, unframed
 use logmesh_protocol::archive::Role;
 use logmesh_protocol::codec::{LARGE_BYTES_MAX, MESSAGE_BYTES_MAX};
 use logmesh_protocol::id::NodeId;
+use logmesh_runtime::policies::kinds::Kind;
 use logmesh_runtime::snapshot::Snapshot;
 use logmesh_store::object::{self, Footer, Name};
 use tokio::time::timeout;
@@ -64,7 +65,14 @@ pub(super) async fn restore_state(
     let operator = Operator { author, token: caller.grant().id.clone(), is_dry_run: params.flag("dry_run")?, role };
     let flags = Params::read(&uri, &Bytes::new()).with("rewind", &request.rewinds.to_string());
     caller.audit(&flags.with("policies", &request.has_policies.to_string()));
-    uncancelled(async move { Ok(encode(&transfer::restore_state(&app, operator, &request, &snapshot).await?)) }).await
+    let has_keys = snapshot.policies.with_prefix(Kind::EnrolmentKey.prefix()).next().is_some();
+    let has_forwarders = request.has_policies && (has_keys || app.forwarders.cluster.is_some());
+    uncancelled(async move {
+        let mut report = transfer::restore_state(&app, operator, &request, &snapshot).await?;
+        report.notes.extend(has_forwarders.then(|| LATER_CHANGES.to_owned()));
+        Ok(encode(&report))
+    })
+    .await
 }
 
 /// `GET /logmesh/v1/restore/archive?id=…&member=…`
@@ -129,3 +137,5 @@ impl From<TransferError> for Refused {
 const STATE_BYTES_MAX: u64 = 2 * LARGE_BYTES_MAX as u64;
 /// Maximum pause within a body.
 const STALL_MAX: Duration = Duration::from_secs(30);
+const LATER_CHANGES: &str = "if the old members are lost, so are the erasures and revocations after this backup. Repeat them: \
+    revoked forwarders can write again, and all forwarders may still have the erased lines";

@@ -172,7 +172,10 @@ impl Driver {
 
     /// Returns whether an error concerns only one of several tenants, and there is memory to hold its records.
     fn may_hold(&self, error: &IntakeError) -> bool {
-        let is_of_tenant = matches!(error, IntakeError::Limit(_) | IntakeError::Forwarder(Closed::Tenant { .. }));
+        let is_of_tenant = matches!(
+            error,
+            IntakeError::Limit(_) | IntakeError::Forwarder(Closed::Tenant { .. } | Closed::Refused { .. })
+        );
         let bytes: usize = self.held.iter().map(|held| held.part.bytes()).sum();
         is_of_tenant && self.app.config.collect.namespace_tenants && bytes < HELD_BYTES_MAX
     }

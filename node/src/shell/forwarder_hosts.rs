@@ -1,10 +1,9 @@
 //! Forgets the forwarders whose hosts Kubernetes has deleted. One that has not stopped cleanly needs `kubernetes.forget_hosts`.
 
 use futures::FutureExt;
-use logmesh_api::hosts::HostState;
 use logmesh_intake::forwarders::key::CLUSTER_KEY;
-use logmesh_intake::forwarders::row::Row;
 use logmesh_kubernetes::ApiError;
+use logmesh_protocol::forwarding::{Row, State};
 use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::jobs::{Failure, Outcome};
 use logmesh_runtime::recorder::{Level, OwnRecord};
@@ -33,11 +32,10 @@ async fn run(app: &SharedApp) -> Outcome {
 
 fn forget_deleted(app: &App) -> Result<(), ApiError> {
     let Some((cluster, auth)) = app.forwarders.cluster.as_ref().zip(app.auth.as_ref()) else { return Ok(()) };
-    let (now, patience) = (Clock::timestamp(), app.patience());
+    let watch = app.forwarders.keys(&app.policies).watch(&cluster.key, Clock::timestamp(), app.patience());
     let is_gone = |row: &&Row| {
-        let has_ended =
-            row.has_stopped || (app.config.kubernetes.forget_hosts && row.state(now, patience) == HostState::Silent);
-        row.key == CLUSTER_KEY && !row.is_replaced && has_ended
+        let has_ended = row.has_stopped || (app.config.kubernetes.forget_hosts && row.state(&watch) == State::Silent);
+        row.key == CLUSTER_KEY && has_ended
     };
     let gone =
         app.forwarders.roster.lock().rows().filter(is_gone).cloned().choose_multiple(&mut rand::rng(), QUESTIONS_MAX);
@@ -47,7 +45,7 @@ fn forget_deleted(app: &App) -> Result<(), ApiError> {
             let line =
                 format!("forwarder {}: forgotten, as its host is deleted; it had sent all up to {until}", row.host);
             auth.audit.record(OwnRecord::new(Level::Warn, "forget", line).with("forwarder_id", &row.id));
-            app.forwarders.roster.lock().retire(row);
+            app.forwarders.roster.lock().table.retire(row);
         }
     }
     Ok(())

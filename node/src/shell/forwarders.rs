@@ -9,10 +9,11 @@ use futures::FutureExt;
 use logmesh_api::forwarding::Contact;
 use logmesh_api::status::MemberState;
 use logmesh_intake::forwarders::FACT;
-use logmesh_intake::forwarders::roster::{FORWARDERS_MAX, is_kept};
-use logmesh_intake::forwarders::row::Row;
+use logmesh_intake::forwarders::key::CLUSTER_KEY;
 use logmesh_net::IncomingRequest;
+use logmesh_protocol::forwarding::{FORWARDERS_MAX, Fate, Row};
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::time::{self, Timestamp};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::jobs::{Failure, Outcome};
 use logmesh_runtime::mesh::Join;
@@ -39,6 +40,7 @@ struct Changes {
     cursor: Cursor,
     contact: Option<Contact>,
     rows: Vec<Row>,
+    receipts: Vec<Fate>,
 }
 
 /// Starts the job on a member.
@@ -59,10 +61,13 @@ fn restore(app: &App) {
             app.forwarders.contacts.lock().extend(contacts);
         } else {
             let (rows, mut roster) = (serde_json::from_slice::<Vec<Row>>(&bytes), app.forwarders.roster.lock());
-            rows.into_iter().flatten().for_each(|row| roster.merge(row));
+            rows.into_iter().flatten().for_each(|row| roster.table.merge(row));
         }
     }
-    app.publish_lateness(&app.forwarders.keys(&app.policies));
+    app.forwarders.read_receipts(&app.store);
+    let keys = app.forwarders.keys(&app.policies);
+    app.forwarders.roster.lock().tidy(&keys, Clock::timestamp(), Timestamp::MIN);
+    app.publish_lateness(&keys);
 }
 
 /// Runs as long as the node.
@@ -72,11 +77,14 @@ async fn run(app: &SharedApp) -> Outcome {
     loop {
         policies.mark_unchanged();
         let keys = app.forwarders.keys(&app.policies);
+        let clocks = app.mesh.ask(|replica, now| (now.instant, replica.clock_status(now).certain)).await;
+        let (now, certain) = clocks.ok_or_else(Failure::no_state_machine)?;
         if !keys.by_id.is_empty() {
-            exchange(app, &mut cursors).await?;
+            app.forwarders.judge(&app.mesh, Vec::new()).await;
+            exchange(app, &mut cursors, now).await?;
         }
         let (shared, is_due) = (app.clone(), saved.elapsed() >= SAVE_EVERY);
-        if spawn_blocking(move || digest(&shared, is_due)).await? {
+        if spawn_blocking(move || digest(&shared, certain, is_due)).await? {
             saved = Instant::now();
         }
         if keys.by_id.is_empty() {
@@ -97,8 +105,9 @@ pub(super) async fn answer(app: SharedApp, IncomingRequest { body, reply, .. }: 
     let changes = spawn_blocking(move || {
         let (asked, run): (Cursor, _) = (serde_json::from_slice(&body[1..]).ok()?, app.forwarders.run.clone());
         let (rows, stamp) =
-            app.forwarders.roster.lock().changes(if asked.run == run { asked.stamp } else { 0 }, ROWS_MAX);
-        serde_json::to_vec(&Changes { cursor: Cursor { run, stamp }, contact: app.own_contact(), rows }).ok()
+            app.forwarders.roster.lock().table.changes(if asked.run == run { asked.stamp } else { 0 }, ROWS_MAX);
+        let receipts = app.forwarders.receipts.lock().list();
+        serde_json::to_vec(&Changes { cursor: Cursor { run, stamp }, contact: app.own_contact(), rows, receipts }).ok()
     });
     if let Ok(Some(changes)) = changes.await
         && reply.send(changes.into()).await.is_ok()
@@ -108,7 +117,7 @@ pub(super) async fn answer(app: SharedApp, IncomingRequest { body, reply, .. }: 
 }
 
 /// Asks a few live members for their changes.
-async fn exchange(app: &App, cursors: &mut BTreeMap<NodeId, Cursor>) -> Outcome {
+async fn exchange(app: &App, cursors: &mut BTreeMap<NodeId, Cursor>, now: time::Instant) -> Outcome {
     set_contact(app, app.node, tokio::task::block_in_place(|| app.own_contact()));
     let seen = app.seen.borrow().clone();
     let is_able = |node: &NodeId| seen.facts.get(node).is_some_and(|facts| facts.contains_key(FACT));
@@ -117,7 +126,7 @@ async fn exchange(app: &App, cursors: &mut BTreeMap<NodeId, Cursor>) -> Outcome 
     cursors.retain(|node, _| peers.contains(node));
     peers.shuffle(&mut rand::rng());
     peers.truncate(PEERS_MAX);
-    let pulls = peers.iter().map(|node| pull(app, *node, cursors.get(node).cloned().unwrap_or_default()));
+    let pulls = peers.iter().map(|node| pull(app, *node, cursors.get(node).cloned().unwrap_or_default(), now));
     let pulled = futures::future::join_all(pulls).await;
     if peers.is_empty() || pulled.iter().any(Option::is_some) {
         app.forwarders.is_current.store(true, Ordering::Relaxed);
@@ -130,12 +139,19 @@ async fn exchange(app: &App, cursors: &mut BTreeMap<NodeId, Cursor>) -> Outcome 
     };
     let gone = Vec::from_iter(app.forwarders.contacts.lock().keys().copied().filter(|node| !stays(node)));
     gone.into_iter().for_each(|node| set_contact(app, node, None));
+    // A forwarder that has become a member is not missed.
+    let is_member = |row: &&Row| members.iter().any(|it| it.state == MemberState::Live && it.name == row.host);
+    let mut roster = app.forwarders.roster.lock();
+    let promoted = Vec::from_iter(
+        roster.rows().filter(|row| row.has_stopped && row.key != CLUSTER_KEY).filter(is_member).cloned(),
+    );
+    promoted.into_iter().for_each(|row| roster.table.retire(row));
     Ok(())
 }
 
 /// Merges all changes of a peer. Returns the new cursor, or `None` if it has not answered.
-async fn pull(app: &App, node: NodeId, mut cursor: Cursor) -> Option<Cursor> {
-    for _ in 0..=FORWARDERS_MAX / ROWS_MAX {
+async fn pull(app: &App, node: NodeId, mut cursor: Cursor, asked: time::Instant) -> Option<Cursor> {
+    for _ in 0..=2 * FORWARDERS_MAX / ROWS_MAX {
         let request = [&[TAG], &serde_json::to_vec(&cursor).ok()?[..]].concat();
         let ask = async {
             let mut response = app.net.request(node, request.into()).await.ok()?;
@@ -144,11 +160,12 @@ async fn pull(app: &App, node: NodeId, mut cursor: Cursor) -> Option<Cursor> {
             let _ = response.next().await;
             serde_json::from_slice::<Changes>(&piece).ok()
         };
-        let Changes { cursor: next, contact, rows } = timeout(ANSWER_TIMEOUT, ask).await.ok()??;
+        let Changes { cursor: next, contact, rows, receipts } = timeout(ANSWER_TIMEOUT, ask).await.ok()??;
         set_contact(app, node, contact);
-        let (keys, now, is_last) = (app.forwarders.keys(&app.policies), Clock::timestamp(), rows.len() < ROWS_MAX);
+        app.forwarders.receipts.lock().learn(node, asked, receipts);
+        let (keys, is_last) = (app.forwarders.keys(&app.policies), rows.len() < ROWS_MAX);
         let mut roster = app.forwarders.roster.lock();
-        rows.into_iter().filter(|row| is_kept(&keys, row, now)).for_each(|row| roster.merge(row));
+        rows.into_iter().filter(|row| keys.term(row).is_some()).for_each(|row| roster.table.merge(row));
         cursor = next;
         if is_last {
             break;
@@ -169,18 +186,18 @@ fn set_contact(app: &App, node: NodeId, contact: Option<Contact>) {
 }
 
 /// Tidies the roster and publishes it. Saves it after an important change, or if that `is_due`. Returns whether it has done so.
-fn digest(app: &App, is_due: bool) -> bool {
+fn digest(app: &App, certain: Timestamp, is_due: bool) -> bool {
     let keys = app.forwarders.keys(&app.policies);
-    app.forwarders.roster.lock().tidy(&keys, Clock::timestamp());
+    app.forwarders.roster.lock().tidy(&keys, Clock::timestamp(), certain);
     app.publish_lateness(&keys);
     let mut roster = app.forwarders.roster.lock();
-    if !std::mem::take(&mut roster.must_save) && (!is_due || keys.by_id.is_empty()) {
+    if !std::mem::take(&mut roster.table.must_save) && (!is_due || keys.by_id.is_empty()) {
         return false;
     }
-    let rows = Vec::from_iter(roster.rows().cloned());
+    let rows = Vec::from_iter(roster.table.all().cloned());
     drop(roster);
     let contacts = Vec::from_iter(app.forwarders.contacts.lock().clone());
-    let mut shards = rows.chunks(FORWARDERS_MAX.div_ceil(SHARDS));
+    let mut shards = rows.chunks(rows.len().div_ceil(SHARDS).max(ROWS_MAX));
     let mut values = vec![(CONTACTS_KEY.to_owned(), serde_json::to_vec(&contacts).unwrap_or_default())];
     for at in 0..SHARDS {
         values.push((
@@ -192,7 +209,7 @@ fn digest(app: &App, is_due: bool) -> bool {
     let done = Box::new(move |outcome: Result<_, _>| _ = done.send(outcome.is_ok()));
     app.store.commit_with(logmesh_store::Commit::Append(Vec::new()), values.into(), done);
     let is_saved = outcome.recv() == Ok(true);
-    app.forwarders.roster.lock().must_save |= !is_saved;
+    app.forwarders.roster.lock().table.must_save |= !is_saved;
     is_saved
 }
 
@@ -202,7 +219,7 @@ const TAG: u8 = 0x91;
 const PREFIX: &str = "forwarders/";
 const CONTACTS_KEY: &str = "forwarders/contacts";
 /// Number of values into which the rows are divided, so that each stays below the limit of the store.
-const SHARDS: usize = 4;
+const SHARDS: usize = 16;
 /// The pause between two exchanges.
 const ROUND: Duration = Duration::from_secs(1);
 /// Maximum members that are asked in a round. Changes spread from member to member.

@@ -8,6 +8,7 @@ use logmesh_intake::forwarding::sender::{Holdings, Parts, Sender};
 use logmesh_protocol::config::Config as MachineConfig;
 use logmesh_query::Horizon;
 use logmesh_runtime::config::Config;
+use logmesh_runtime::jobs::Outcome;
 
 use crate::app::SharedApp;
 
@@ -17,6 +18,7 @@ pub(super) fn adapt(config: &Config, machine: &mut MachineConfig) {
         // The budget deletes whole segments.
         machine.segment_bytes_max = (config.forward.disk_max / BUDGET_PARTS).min(SEGMENT_BYTES_MAX);
         machine.seal_batch_bytes_max = SEALED_BATCH_BYTES_MAX;
+        machine.keeps_expired = true;
     }
 }
 
@@ -33,6 +35,16 @@ pub(super) fn start(app: &SharedApp, session: Option<Session>, holdings: Holding
         collects: app.config.collect.enabled,
     };
     app.jobs.spawn("forward", Sender::new(parts, session, holdings), |sender| sender.run().boxed());
+    app.jobs.spawn("troubles", app.clone(), |app| share_troubles(app).boxed());
+}
+
+/// Keeps the problems of the node ready for its reports.
+async fn share_troubles(app: &SharedApp) -> Outcome {
+    loop {
+        let troubles = super::watchdog::troubles(app).await?;
+        app.forwarding.iter().for_each(|forwarding| forwarding.troubles.lock().clone_from(&troubles.0));
+        tokio::time::sleep(app.config.forward.report_interval).await;
+    }
 }
 
 /// Minimum number of segments that fit into the budget, even if their records do not compress.

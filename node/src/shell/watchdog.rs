@@ -60,7 +60,7 @@ fn announce(app: &App, troubles: &Troubles) {
 }
 
 /// Returns what is wrong on this node.
-async fn troubles(app: &App) -> Result<Troubles, Failure> {
+pub(super) async fn troubles(app: &App) -> Result<Troubles, Failure> {
     let vitals = app.vitals().await.ok_or_else(Failure::no_state_machine)?;
     let mut troubles = Troubles::default();
     let members = app.members().await.ok_or_else(Failure::no_state_machine)?;

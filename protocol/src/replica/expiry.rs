@@ -314,6 +314,11 @@ impl Expiry {
 
     /// Tells whether a segment has expired on all nodes.
     pub(super) fn is_expired(&self, context: &Context, segment: &SegmentId) -> bool {
+        !context.config.keeps_expired && self.is_due(context, segment)
+    }
+
+    /// Tells whether the retention of a segment is over, whether or not the node keeps it.
+    pub(super) fn is_due(&self, context: &Context, segment: &SegmentId) -> bool {
         self.expires(context, segment).saturating_add(context.config.clock_skew_max) <= context.certain()
     }
 
@@ -344,7 +349,7 @@ impl Expiry {
 
 /// Tells whether a class's segments of a window have expired on all nodes.
 pub(super) fn is_past(context: &Context, class: Class, window: Window) -> bool {
-    is_past_at(context, class, window, context.certain())
+    !context.config.keeps_expired && is_past_at(context, class, window, context.certain())
 }
 
 /// Tells whether peers with correct clocks refuse a class's segments of a window because they have expired or are evicted.

@@ -217,22 +217,6 @@ impl Replica {
         self.segments.iter().map(|(id, segment)| (*id, self.facts().holders(id, segment)))
     }
 
-    /// Returns each segment with the batches that this node holds, and their approximate size on disk.
-    pub fn holdings(&self) -> Vec<(SegmentId, SeqSet, u64)> {
-        self.segments.iter().map(|(id, segment)| (*id, segment.held.clone(), segment.disk_bytes())).collect()
-    }
-
-    /// Returns the batches of the present journal that should have a second copy, and are not known to have one.
-    pub fn uncopied(&self) -> BTreeMap<SegmentId, SeqSet> {
-        let wants_copies = self.context.config.copies > 1 && self.members.has_others();
-        let own = self.push.open().filter(|_| wants_copies).filter_map(|id| Some((id, self.segments.find(id)?)));
-        let uncopied = own.map(|(id, segment)| {
-            let peers = self.facts().holders(id, segment).iter().copied().chain(self.push.receivers(id));
-            (*id, peers.fold(segment.written(), |left, peer| left.difference(&segment.held_by(&self.members, peer))))
-        });
-        uncopied.filter(|(_, seqs)| !seqs.is_empty()).collect()
-    }
-
     /// Returns the approximate size on disk of all records that this node holds.
     pub fn stored_bytes(&self) -> u64 {
         self.stored_by_window().map(|(.., bytes)| bytes).sum()

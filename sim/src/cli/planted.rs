@@ -93,6 +93,11 @@ fn first_seed(bug: Bug) -> u64 {
         | Bug::ArchiveExpiredEarly
         | Bug::ArchiveExpiredByOneClock
         | Bug::ErasurePassFinal => swarm::ARCHIVE_SEEDS_FROM,
+        Bug::RefusedConfirmed
+        | Bug::SettledWithOneCopy
+        | Bug::ResendSkipped
+        | Bug::CloneUnnoticed
+        | Bug::StoppedUnmissed => swarm::FORWARDER_SEEDS_FROM,
         _ => 0,
     }
 }

@@ -66,6 +66,8 @@ pub struct Outcome {
     pub trace: String,
     /// Number of simulated events.
     pub events: u64,
+    /// The results of the forwarders, if there are any.
+    pub forwarders: Option<crate::forwarders::Delivery>,
 }
 
 /// One sample: the state of the mesh at one moment, and its activity since the previous sample.

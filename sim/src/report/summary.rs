@@ -2,6 +2,7 @@
 
 use super::recording::Recording;
 use super::{Figures, show};
+use crate::forwarders::Delivery;
 
 impl Recording {
     /// Returns the summary.
@@ -33,7 +34,7 @@ impl Recording {
     /// Returns the lines of the summary with their titles.
     pub(super) fn lines(&self) -> Vec<(&'static str, String)> {
         let figures = Figures::of(self);
-        vec![
+        let mut lines = vec![
             ("promises", self.promises_line()),
             ("writes", writes_line(&figures)),
             ("acknowledged", ack_line(&figures, self.ack_copies)),
@@ -42,7 +43,9 @@ impl Recording {
             ("answers", answers_line(&figures)),
             ("traffic", traffic_line(&figures)),
             ("convergence", self.convergence_line()),
-        ]
+        ];
+        lines.extend(self.outcome.forwarders.as_ref().map(|delivery| ("forwarders", forwarders_line(delivery))));
+        lines
     }
 
     fn promises_line(&self) -> String {
@@ -121,6 +124,15 @@ fn answers_line(figures: &Figures) -> String {
         wrong => format!("{wrong} wrongly marked complete"),
     };
     format!("{} queries, {} complete{unsure}{stale}; {wrong}", show::count(figures.answers), show::share(share))
+}
+
+fn forwarders_line(it: &Delivery) -> String {
+    let [delivered, written, repeated, waiting] =
+        [it.delivered, it.written, it.repeated, it.waiting_max].map(show::count);
+    let warned = show::seconds(it.warned_s as f64);
+    format!(
+        "{delivered} of {written} records arrived, {repeated} twice; up to {waiting} waited, and answers warned for {warned}"
+    )
 }
 
 fn traffic_line(figures: &Figures) -> String {

@@ -6,6 +6,7 @@ use logmesh_protocol::replica::MemberState;
 
 use super::Scenario;
 use super::sentence::Operation;
+use crate::forwarders::Forwarders;
 use crate::report::{NodeSeries, NodeState, Outcome, Recording, ReportSample, TimelineEntry};
 use crate::sample::{NodeSample, QuerySample, Sample};
 use crate::spec::Fault;
@@ -31,24 +32,27 @@ pub fn run(scenario: &Scenario, watch: &mut dyn FnMut(Progress<'_>)) -> Recordin
     let mut world = World::of(&scenario.spec(step));
     world.keeps_log = false;
     let mut recorder = Recorder::new(scenario, step);
+    let mut forwarders = Forwarders::new(&world, &scenario.forwarders, scenario.seed);
     while world.age() < scenario.duration {
-        world.run_for(step.min(scenario.duration - world.age()));
+        let time = step.min(scenario.duration - world.age());
+        forwarders.run_for(&mut world, time);
         recorder.stop_departed_nodes(&mut world);
         recorder.take(&mut world);
         watch(progress(scenario, &world));
     }
+    forwarders.is_writing = false;
     scenario.healing_faults().iter().for_each(|fault| world.inject(fault));
     let pause = if scenario.nodes.len() <= LARGE_MESH { SETTLE_STEP } else { SETTLE_STEP_LARGE };
     let begin = world.age();
     let mut unconverged = None;
     loop {
-        world.run_for(pause);
+        forwarders.run_for(&mut world, pause);
         recorder.stop_departed_nodes(&mut world);
         recorder.start_stopped_nodes(&mut world);
         recorder.take(&mut world);
         watch(progress(scenario, &world));
         let passed = world.age() - begin;
-        match recorder.divergence(&world) {
+        match recorder.divergence(&world).or_else(|| forwarders.unfinished(&world)) {
             None => {
                 recorder.run.outcome.converged_after_s = Some(passed.as_secs_f64());
                 break;
@@ -61,9 +65,10 @@ pub fn run(scenario: &Scenario, watch: &mut dyn FnMut(Progress<'_>)) -> Recordin
         }
     }
     // After convergence, gossip needs some time to report which nodes are up.
-    world.run_for(step.max(AFTER_CONVERGENCE));
+    forwarders.run_for(&mut world, step.max(AFTER_CONVERGENCE));
     recorder.take(&mut world);
     world.check();
+    recorder.run.outcome.forwarders = (scenario.forwarders.count > 0).then_some(forwarders.delivery);
     recorder.finish(&world, unconverged)
 }
 

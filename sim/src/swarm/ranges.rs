@@ -16,3 +16,5 @@ pub const ARCHIVE_SEEDS_FROM: u64 = 5_000_000_000_000;
 pub const USUAL_SEEDS_FROM: u64 = 10_000_000_000_000;
 /// The first seed from which every fourth simulation has tiny pages and rates.
 pub const PAGE_SEEDS_FROM: u64 = 10_001_000_000_000;
+/// The first seed whose simulation has only forwarders as its clients.
+pub const FORWARDER_SEEDS_FROM: u64 = 10_000_000_000_000_000;

@@ -50,6 +50,7 @@ tests:
       - {series: 'logmesh_certificate_expiry_seconds{job="logmesh", instance="a"}', values: 1200000x10 1300000x5}
       - {series: 'logmesh_forwarders{job="logmesh", instance="a", state="silent"}', values: 1x10 0x5}
       - {series: 'logmesh_forwarders{job="logmesh", instance="a", state="late"}', values: 1x10 0x5}
+      - {series: 'logmesh_forwarders_troubled{job="logmesh", instance="a"}', values: 1x10 0x5}
     promql_expr_test:
       - expr: *firing
         eval_time: 10m
@@ -65,6 +66,7 @@ tests:
           - {labels: '{alertname="LogmeshCertificateExpiring"}', value: 1}
           - {labels: '{alertname="LogmeshForwarderSilent"}', value: 1}
           - {labels: '{alertname="LogmeshForwarderLate"}', value: 1}
+          - {labels: '{alertname="LogmeshForwarderTroubled"}', value: 1}
       - {expr: *firing, eval_time: 12m, exp_samples: []}
     alert_rule_test:
       - alertname: LogmeshDiskFilling

@@ -3,4 +3,6 @@
 mod commands;
 mod delivery;
 pub(crate) mod harness;
+mod losses;
+mod problems;
 mod roles;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use logmesh_api::hosts::{Host, HostState};
+use logmesh_api::hosts::{COLLECTION, Host, HostState};
 use logmesh_api::problems::{self, called, short};
 use logmesh_api::status::{Member, MemberState};
 use logmesh_protocol::time::Timestamp;
@@ -69,7 +69,7 @@ pub const CHECKS: &[Check] = &[
         name: "LogmeshCollectionFailing",
         severity: "warning",
         fifths: 5,
-        find: |facts| own(facts, Trouble::Collection),
+        find: |facts| own(facts, Trouble::Collection).into_iter().chain(troubled(facts, true)).collect(),
     },
     Check { name: "LogmeshArchiveFailing", severity: "warning", fifths: 5, find: |facts| own(facts, Trouble::Archive) },
     Check { name: "LogmeshJobFailed", severity: "warning", fifths: 5, find: |facts| own(facts, Trouble::Job) },
@@ -85,14 +85,15 @@ pub const CHECKS: &[Check] = &[
         name: "LogmeshForwarderSilent",
         severity: "critical",
         fifths: 0,
-        find: |facts| forwarders(facts, &HostState::Silent),
+        find: |facts| in_state(facts, &HostState::Silent),
     },
     Check {
         name: "LogmeshForwarderLate",
         severity: "warning",
         fifths: 5,
-        find: |facts| forwarders(facts, &HostState::Late),
+        find: |facts| in_state(facts, &HostState::Late),
     },
+    Check { name: "LogmeshForwarderTroubled", severity: "warning", fifths: 5, find: |facts| troubled(facts, false) },
     Check { name: UNMATCHED, severity: "warning", fifths: 30, find: unmatched },
 ];
 
@@ -149,15 +150,32 @@ fn away(facts: &Facts) -> Vec<Observed> {
     missed.map(|member| about(member, sentence(member))).collect()
 }
 
-/// Finds an alert for each of the first forwarders in a state, and one for all others.
-fn forwarders(facts: &Facts, state: &HostState) -> Vec<Observed> {
-    let mut hosts = facts.forwarders.iter().filter(|host| host.state == *state);
-    let named = hosts.by_ref().take(FORWARDERS_MAX).map(|host| {
+fn in_state(facts: &Facts, state: &HostState) -> Vec<Observed> {
+    // A clean stop is usually a restart, and loses nothing.
+    let may_restart =
+        |host: &Host| host.has_stopped && host.contact_seconds_ago < Some(facts.watch_after.as_secs_f64());
+    forwarders(facts, state.word(), |host| {
+        problems::forwarder(host).filter(|_| host.state == *state && !may_restart(host))
+    })
+}
+
+/// Finds the problems of collection on forwarders, or all their other problems.
+fn troubled(facts: &Facts, of_collection: bool) -> Vec<Observed> {
+    forwarders(facts, "troubled", |host| {
+        let chosen = host.problems.iter().filter(|(kind, _)| (*kind == COLLECTION) == of_collection);
+        let texts = Vec::from_iter(chosen.map(|(_, text)| text.as_str()));
+        (!texts.is_empty()).then(|| format!("forwarder {}: {}", host.name, texts.join(". ")))
+    })
+}
+
+/// Finds an alert for each of the first forwarders with a sentence, and one for all others.
+fn forwarders(facts: &Facts, state: &str, sentence: impl Fn(&Host) -> Option<String>) -> Vec<Observed> {
+    let mut hosts = facts.forwarders.iter().filter_map(|host| Some((host, sentence(host)?)));
+    let named = hosts.by_ref().take(FORWARDERS_MAX).map(|(host, sentence)| {
         let labels = [("host".to_owned(), host.name.clone()), ("forwarder_id".to_owned(), host.id.clone())];
-        observed(labels.into(), problems::forwarder(host).unwrap_or_default())
+        observed(labels.into(), sentence)
     });
-    let mut found = Vec::from_iter(named);
-    let (others, state) = (hosts.count(), state.word());
+    let (mut found, others) = (Vec::from_iter(named), hosts.count());
     found.extend(
         (others > 0)
             .then(|| observed(Pairs::new(), format!("{others} more forwarders are {state}; see `logmesh hosts`"))),

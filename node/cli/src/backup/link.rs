@@ -5,9 +5,12 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use logmesh_api::hosts::{RESEND_PATH, Resending};
 use logmesh_api::transfer::{self, ArchiveOffer, Inventory, ObjectReport, StateReport, StateRequest, Wanted};
 use logmesh_bucket::BucketError;
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::clock::rfc3339;
 use logmesh_runtime::config::parse_duration;
 use logmesh_runtime::snapshot::Snapshot;
 use logmesh_store::object::Name;
@@ -106,6 +109,12 @@ impl Link {
         let parameters =
             Vec::from_iter([("dry_run", &*is_dry_run)].into_iter().chain(archive.map(|it| ("archive", it))));
         self.decode(self.client.post(transfer::STATE_PATH, &parameters, &[BINARY], &body)?)
+    }
+
+    /// Tells the mesh the time of a restored backup. Returns whether forwarders may have later records that it lacks.
+    pub(crate) fn note_backup(&self, time: Timestamp) -> Result<bool, Setback> {
+        let answer = self.client.post(RESEND_PATH, &[("backup", &rfc3339(time))], &[], b"")?;
+        Ok(answer.status != 404 && self.accepted(answer)?.json::<Resending>(&self.client)?.since.is_some())
     }
 
     /// Returns how the mesh's archive relates to a backup, or `None` if the release of the node cannot tell.

@@ -75,7 +75,7 @@ pub(super) fn wait_until_confirmed(host: &Host) -> Result<(), Failure> {
         running if unconfirmed(&running) == 0 => Ok(()),
         running => Err(Failure::NotDone(format!(
             "members have not confirmed {} batches of this forwarder, which a member would not keep. `logmesh status` \
-             says why. Nothing has changed, and the token is still valid",
+             says why, and `logmesh hosts discard` on a member gives up refused ones. Nothing has changed, and the token is still valid",
             human_count(unconfirmed(&running))
         ))),
     }

@@ -8,7 +8,8 @@ use super::Mesh;
 /// Returns the summary on a member.
 pub(super) fn show(Forwarders { states, notes, .. }: &Forwarders) -> String {
     let states = Vec::from_iter(states.iter().map(|(state, count)| format!("{} {state}", human_count(*count))));
-    let summary = format!("hosts     forwarders: {}; `logmesh hosts` lists them", states.join(", "));
+    let states = if states.is_empty() { "none".to_owned() } else { states.join(", ") };
+    let summary = format!("hosts     forwarders: {states}; `logmesh hosts` lists them");
     let notes = notes.iter().map(|note| format!("          {note}"));
     [summary].into_iter().chain(notes).map(|line| printable(&line) + "\n").collect()
 }

@@ -47,19 +47,30 @@ impl<'a> RecordCollector<'a> {
         spelling: impl Into<Cow<'a, [u8]>>,
         read: impl Fn() -> Result<Vec<(String, String)>, LabelError>,
     ) -> StreamAt {
+        self.stream_within(spelling, self.limits, read, |labels| labels)
+    }
+
+    /// Like [`RecordCollector::stream_of`], with other limits. `finish` can add labels that count for none of them.
+    pub(crate) fn stream_within(
+        &mut self,
+        spelling: impl Into<Cow<'a, [u8]>>,
+        limits: &Limits,
+        read: impl Fn() -> Result<Vec<(String, String)>, LabelError>,
+        finish: impl FnOnce(Labels) -> Labels,
+    ) -> StreamAt {
         let spelling = spelling.into();
         if let Some(at) = self.seen.get(&spelling) {
             return *at;
         }
-        let (limits, mut moved) = (self.limits, None);
+        let mut moved = None;
         let at = self.stream(spelling.clone(), || {
-            read().and_then(|pairs| labels::check(pairs, limits)).or_else(|error| {
+            Ok(finish(read().and_then(|pairs| labels::check(pairs, limits)).unwrap_or_else(|error| {
                 let mut metadata = Metadata::new(limits);
                 let pairs = read().inspect_err(|_| metadata.put("labels", &text(&spelling))).unwrap_or_default();
                 let labels = fit_labels(&pairs, limits, &mut metadata);
                 moved = Some(Moved { metadata: metadata.fitted(), error });
-                Ok(labels)
-            })
+                labels
+            })))
         });
         self.moved.extend(moved.map(|moved| (at, moved)));
         at

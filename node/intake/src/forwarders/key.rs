@@ -1,13 +1,14 @@
 //! Enrolment keys, and the credentials that they sign. Only keys and revocations are policies, so a credential costs the
 //! mesh no shared row.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use logmesh_api::forwarding::KEY_PREFIX;
 use logmesh_api::hosts::{ID_LABEL, KeyTerms, includes};
+use logmesh_protocol::forwarding::{Resend, Row, Watch};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::config::check_tenant;
 use logmesh_runtime::policies::PolicyTable;
@@ -55,6 +56,9 @@ pub struct Identity {
 pub struct Keys {
     pub table: Arc<PolicyTable>,
     pub by_id: HashMap<String, Arc<Key>>,
+    /// The latest loss of records that forwarders can make up for.
+    pub resend: Option<Resend>,
+    revoked: HashSet<String>,
 }
 
 impl Key {
@@ -115,7 +119,29 @@ impl Keys {
     /// Reads the keys. Leaves out those that a later release has written.
     pub(crate) fn read(table: Arc<PolicyTable>) -> Self {
         let keys = table.with_prefix(KEY_ROWS).filter_map(|(_, row)| serde_json::from_str::<Key>(row).ok());
-        Self { by_id: keys.map(|key| (key.terms.id.clone(), Arc::new(key))).collect(), table }
+        Self {
+            by_id: keys.map(|key| (key.terms.id.clone(), Arc::new(key))).collect(),
+            resend: table.get(RESEND_ROW).and_then(|text| serde_json::from_str(text).ok()),
+            revoked: table.with_prefix(REVOKED_ROWS).map(|(name, _)| name[REVOKED_ROWS.len()..].to_owned()).collect(),
+            table,
+        }
+    }
+
+    /// Returns the facts that decide whether the hosts of a key are missed.
+    pub fn watch(&self, key: &Key, now: Timestamp, patience: Duration) -> Watch {
+        // The pods of a host go on writing when that of its forwarder stops, and the successor can fail.
+        let is_short_lived = key.terms.forget_after_seconds.is_some() && key.terms.id != CLUSTER_KEY;
+        Watch { now, patience, is_short_lived, resend: self.resend }
+    }
+
+    /// Returns the silence after which a forwarder is forgotten, or `None` if it is revoked.
+    pub fn term(&self, row: &Row) -> Option<Duration> {
+        match self.of_credential(&row.key, &row.id) {
+            Some(key) => Some(key.terms.forget_after_seconds.map_or(LIFETIME, Duration::from_secs)),
+            // This member may not have heard of the key yet.
+            None => (!self.by_id.contains_key(&row.key) && self.table.row(&format!("{KEY_ROWS}{}", row.key)).is_none())
+                .then_some(LIFETIME),
+        }
     }
 
     /// Returns the key with this text. `blake3::Hash` compares in constant time.
@@ -134,7 +160,7 @@ impl Keys {
     /// Returns the key of a credential, unless one of the two is revoked.
     pub fn of_credential(&self, key: &str, id: &str) -> Option<&Arc<Key>> {
         let key = self.by_id.get(key).filter(|key| key.used_by.as_ref().is_none_or(|only| only == id));
-        key.filter(|_| self.table.get(&format!("{REVOKED_ROWS}{id}")).is_none())
+        key.filter(|_| !self.revoked.contains(id))
     }
 
     /// Checks a credential.
@@ -172,6 +198,8 @@ pub(crate) const KEY_ROWS: &str = logmesh_runtime::policies::kinds::Kind::Enrolm
 pub const CLOSED_ROWS: &str = "forwarder/closed/";
 /// The prefix of revoked credentials.
 pub const REVOKED_ROWS: &str = "forwarder/revoked/";
+/// The key of [`Keys::resend`].
+pub const RESEND_ROW: &str = "forwarder/resend";
 /// The id and the name of the key of the forwarders that enrol with the tokens of their pods.
 pub const CLUSTER_KEY: &str = "kubernetes";
 /// The labels that members stamp from the credential itself.

@@ -1,32 +1,31 @@
-//! The rows of all forwarders, their names and their limits. It does no I/O.
+//! Adds the names and the limits of forwarders to their rows. It does no I/O.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use logmesh_api::hosts::{HostState, includes, overlap};
+use logmesh_api::hosts::{includes, overlap};
 use logmesh_api::wording::human_bytes;
+pub use logmesh_protocol::forwarding::FORWARDERS_MAX;
+use logmesh_protocol::forwarding::{self, CLASH_MARK, Row, State};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::limits::{Bucket, Rate};
 use tokio::time::Instant;
 
 use super::key::{CLUSTER_KEY, Claims, Identity, Key, Keys, LIFETIME};
-use super::row::{CLASH_MARK, Row, between};
 
 /// All forwarders that a member knows.
 #[derive(Default)]
 pub struct Roster {
-    entries: HashMap<String, Entry>,
+    /// The rows that members exchange.
+    pub table: forwarding::Roster,
     /// The number of hosts of each key, and their bytes today.
     usage: HashMap<String, (u64, u64)>,
-    /// Counts the changes of rows.
-    stamp: u64,
-    /// Whether a forwarder has come, gone, stopped or started since the last save.
-    pub must_save: bool,
+    /// The forwarders that have sent batches to this member.
+    turns: HashMap<String, Turn>,
 }
 
-struct Entry {
-    row: Row,
-    stamp: u64,
+#[derive(Default)]
+struct Turn {
     rate: Bucket,
     /// Whether a request with batches is in progress on this member.
     is_busy: bool,
@@ -41,14 +40,14 @@ pub struct Limited {
 }
 
 impl Roster {
-    /// Returns all rows, in no order.
+    /// Returns the rows of the forwarders that are neither forgotten nor replaced.
     pub fn rows(&self) -> impl Iterator<Item = &Row> {
-        self.entries.values().map(|entry| &entry.row)
+        self.table.rows().filter(|row| !row.is_replaced)
     }
 
     /// Tells whether a forwarder with this id is known.
     pub fn has(&self, id: &str) -> bool {
-        self.entries.contains_key(id)
+        self.table.row(id).is_some()
     }
 
     /// Returns the number of hosts of a key.
@@ -56,42 +55,14 @@ impl Roster {
         self.usage.get(key).map_or(0, |(hosts, _)| *hosts)
     }
 
-    /// Returns at most `rows_max` rows that have changed after `stamp`, and the stamp for the next call.
-    pub fn changes(&self, stamp: u64, rows_max: usize) -> (Vec<Row>, u64) {
-        let mut changed = Vec::from_iter(self.entries.values().filter(|entry| entry.stamp > stamp));
-        changed.sort_unstable_by_key(|entry| entry.stamp);
-        changed.truncate(rows_max);
-        (changed.iter().map(|entry| entry.row.clone()).collect(), changed.last().map_or(stamp, |entry| entry.stamp))
-    }
-
-    /// Takes a row from another member or from the disk. Ignores new ones beyond [`FORWARDERS_MAX`].
-    pub fn merge(&mut self, row: Row) {
-        let is_full = self.entries.len() >= FORWARDERS_MAX;
-        self.stamp += 1;
-        match self.entries.get_mut(&row.id) {
-            Some(known) => {
-                let standing = known.row.standing();
-                known.stamp = if known.row.merge(row) { self.stamp } else { known.stamp };
-                self.must_save |= known.row.standing() != standing;
-            }
-            None if is_full => {}
-            None => {
-                self.usage.entry(row.key.clone()).or_default().0 += 1;
-                self.entries
-                    .insert(row.id.clone(), Entry { row, stamp: self.stamp, rate: Bucket::default(), is_busy: false });
-                self.must_save = true;
-            }
-        }
-    }
-
     /// Notes a contact with a forwarder, and changes its row. Adds the row if it is unknown.
     pub fn update(&mut self, claims: &Claims, now: Timestamp, change: impl FnOnce(&mut Row)) {
-        let mut row = self.entries.get(&claims.id).map_or_else(|| Row::new(claims, now), |entry| entry.row.clone());
+        let mut row = self.table.row(&claims.id).cloned().unwrap_or_else(|| self.new_row(claims, now));
         let before = row.bytes_today(now);
         row.touch(now);
         change(&mut row);
         self.usage.entry(claims.key.clone()).or_default().1 += row.bytes_today(now).saturating_sub(before);
-        self.merge(row);
+        self.table.merge(row);
     }
 
     /// Adds a forwarder, and returns its name. A name in use gets the suffix `~ID`, which no host can choose. `is_member`
@@ -106,52 +77,50 @@ impl Roster {
         // Kubernetes has proved the name, and a host has only one such forwarder.
         let is_predecessor = |row: &&Row| {
             let is_proved = claims.key == CLUSTER_KEY && row.key == CLUSTER_KEY;
-            is_proved && !row.is_replaced && row.id != claims.id && row.wanted_name() == claims.host
+            is_proved && row.id != claims.id && row.wanted_name() == claims.host
         };
         let predecessors = Vec::from_iter(self.rows().filter(is_predecessor).cloned());
         let replaces = predecessors.first().map(|row| row.id.clone());
         for mut row in predecessors {
             // Its last contact may have been with another member, whose row must lose against this one.
             row.touch(claims.issued);
-            self.retire(row);
+            self.table.retire(row);
         }
-        if let Some(known) = self.entries.get(&claims.id) {
-            return Ok(known.row.host.clone());
+        if let Some(known) = self.table.row(&claims.id) {
+            return Ok(known.host.clone());
         }
         if self.hosts_of(&claims.key) >= key.terms.hosts_max {
             return Err(format!("this enrolment key has reached its limit of hosts ({})", key.terms.hosts_max));
         }
-        if self.entries.len() >= FORWARDERS_MAX {
+        if self.table.is_full() {
             return Err(format!("the mesh has reached its limit of {FORWARDERS_MAX} forwarders"));
         }
         let (now, own) = (claims.issued, &key.terms.tenants);
-        let named = self.rows().filter(|row| !row.is_replaced && row.host.eq_ignore_ascii_case(&claims.host));
+        let named = self.rows().filter(|row| row.host.eq_ignore_ascii_case(&claims.host));
         let others = named.filter_map(|row| Some((row.clone(), &keys.of_credential(&row.key, &row.id)?.terms.tenants)));
         let others = Vec::from_iter(others.filter(|(_, tenants)| overlap(tenants, own)));
         let is_vacant = |(row, tenants): &(Row, &Vec<String>)| {
-            let is_gone = matches!(row.state(now, patience), HostState::Silent | HostState::Stopped);
+            let is_gone = matches!(row.state(&keys.watch(key, now, patience)), State::Silent | State::Stopped);
             key.terms.takes_over && is_gone && tenants.iter().all(|tenant| includes(own, tenant))
         };
-        let mut row = Row::new(claims, now);
-        row.replaces = replaces;
+        let mut row = self.new_row(claims, now);
+        (row.replaces, row.resent) = (replaces, keys.resend.filter(|order| order.is_agreed).map(|order| order.at));
         if is_member || !others.iter().all(is_vacant) {
             row.host = format!("{}{CLASH_MARK}{}", claims.host, claims.id);
         } else {
             for (other, _) in others {
                 row.replaces = Some(other.id.clone());
-                self.retire(other);
+                self.table.retire(other);
             }
         }
         let name = row.host.clone();
-        self.merge(row);
+        self.table.merge(row);
         Ok(name)
     }
 
-    /// Stops missing a forwarder, unless it has made contact since `row` was read.
-    pub fn retire(&mut self, mut row: Row) {
-        row.touch(row.contact);
-        row.is_replaced = true;
-        self.merge(row);
+    fn new_row(&mut self, Claims { id, key, host, .. }: &Claims, now: Timestamp) -> Row {
+        self.usage.entry(key.clone()).or_default().0 += 1;
+        Row::new(id, key, host, now)
     }
 
     /// Begins a request with batches, unless the forwarder or its key has reached a limit. The row must exist.
@@ -160,9 +129,10 @@ impl Roster {
         if let Some(sentence) = self.exhausted(&identity.key, &identity.claims.id, now) {
             return limited(sentence, DAILY_RETRY);
         }
-        let Some(entry) = self.entries.get_mut(&identity.claims.id) else {
+        if !self.has(&identity.claims.id) {
             return limited(format!("the mesh has reached its limit of {FORWARDERS_MAX} forwarders"), DAILY_RETRY);
-        };
+        }
+        let entry = self.turns.entry(identity.claims.id.clone()).or_default();
         if let Some(wait) = entry.rate.wait(rate_of(&identity.key), Instant::now()) {
             let rate = human_bytes(identity.key.terms.host_rate_bytes);
             return limited(format!("this host sends faster than its enrolment key allows ({rate} per second)"), wait);
@@ -175,7 +145,7 @@ impl Roster {
 
     /// Ends such a request, and counts its uncompressed size against the rate.
     pub fn end(&mut self, identity: &Identity, bytes: u64) {
-        if let Some(entry) = self.entries.get_mut(&identity.claims.id) {
+        if let Some(entry) = self.turns.get_mut(&identity.claims.id) {
             entry.is_busy = false;
             entry.rate.add(rate_of(&identity.key), Instant::now(), bytes);
         }
@@ -183,7 +153,7 @@ impl Roster {
 
     /// Returns a sentence if a forwarder or its key has used up its volume for today.
     pub fn exhausted(&self, key: &Key, id: &str, now: Timestamp) -> Option<String> {
-        let own = self.entries.get(id).map_or(0, |entry| entry.row.bytes_today(now));
+        let own = self.table.row(id).map_or(0, |row| row.bytes_today(now));
         let all = self.usage.get(&key.terms.id).map_or(0, |(_, bytes)| *bytes);
         let volumes = [(own, key.terms.host_daily_bytes, "each host"), (all, key.terms.daily_bytes, "all its hosts")];
         let (_, max, who) = volumes.into_iter().find(|(used, max, _)| used >= max)?;
@@ -194,13 +164,14 @@ impl Roster {
     }
 
     /// Forgets the forwarders that are revoked or long gone, and counts the usage of each key again.
-    pub fn tidy(&mut self, keys: &Keys, now: Timestamp) {
-        let count = self.entries.len();
-        self.entries.retain(|_, entry| is_kept(keys, &entry.row, now));
-        self.must_save |= self.entries.len() < count;
-        self.usage.retain(|key, _| keys.by_id.contains_key(key));
-        self.usage.values_mut().for_each(|usage| *usage = (0, 0));
-        for Entry { row, .. } in self.entries.values() {
+    /// `certain` is a time that has certainly passed.
+    pub fn tidy(&mut self, keys: &Keys, now: Timestamp, certain: Timestamp) {
+        self.table.tidy(now, certain.saturating_sub(LIFETIME), |row| keys.term(row));
+        if self.turns.len() > self.table.all().count() {
+            self.turns.retain(|id, _| self.table.row(id).is_some());
+        }
+        self.usage = keys.by_id.keys().map(|key| (key.clone(), (0, 0))).collect();
+        for row in self.table.rows() {
             if let Some((hosts, bytes)) = self.usage.get_mut(&row.key) {
                 (*hosts, *bytes) = (*hosts + 1, bytes.saturating_add(row.bytes_today(now)));
             }
@@ -208,24 +179,10 @@ impl Roster {
     }
 }
 
-/// Tells whether a member keeps a row. It keeps those of a key that it has not heard of yet.
-pub fn is_kept(keys: &Keys, row: &Row, now: Timestamp) -> bool {
-    let term = match keys.of_credential(&row.key, &row.id) {
-        Some(key) => key.terms.forget_after_seconds.map_or(LIFETIME, Duration::from_secs),
-        None if keys.table.row(&format!("{}{}", super::key::KEY_ROWS, row.key)).is_none() => LIFETIME,
-        None => return false,
-    };
-    between(row.contact, now) <= if row.is_replaced { term.min(REPLACED_KEPT_FOR) } else { term }
-}
-
 fn rate_of(key: &Key) -> Rate {
     Rate { per_second: key.terms.host_rate_bytes as f64, burst_seconds: BURST_SECONDS }
 }
 
-/// Maximum forwarders of a mesh. Further ones cannot enrol. A row takes about 500 bytes on each member.
-pub const FORWARDERS_MAX: usize = 50_000;
-/// How long the row of a replaced forwarder stays, so that members which were away learn of it.
-const REPLACED_KEPT_FOR: Duration = Duration::from_hours(7 * 24);
 /// For how long a forwarder can save up its rate.
 const BURST_SECONDS: f64 = 10.0;
 /// Suggested delay after the volume of a day is used up.
@@ -286,7 +243,7 @@ mod tests {
                 let name = roster.enrol((&keys, &second), &claims(&second, "2", "WEB", seconds), false, PATIENCE);
                 assert_eq!(name.as_deref(), Ok(expected), "{tenants} {takes_over} {seconds}");
             }
-            assert_eq!(roster.rows().any(|row| row.is_replaced), takes_over && expected == "WEB");
+            assert_eq!(roster.table.all().any(|row| row.is_replaced), takes_over && expected == "WEB");
         }
     }
 
@@ -300,8 +257,8 @@ mod tests {
                 one.enrol((&keys(&[&key]), &key), &claims, false, PATIENCE).unwrap();
             }
             other.update(&pod("1", 0), at(contact), Row::resume);
-            other.changes(0, 9).0.into_iter().for_each(|row| one.merge(row));
-            assert_eq!(one.entries["1"].row.is_replaced, is_replaced, "{contact}");
+            other.table.changes(0, 9).0.into_iter().for_each(|row| one.table.merge(row));
+            assert_eq!(one.table.row("1").unwrap().is_replaced, is_replaced, "{contact}");
         }
     }
 
@@ -311,15 +268,15 @@ mod tests {
         let (mut one, mut other, keys) = (Roster::default(), Roster::default(), keys(&[&key]));
         one.update(&claims(&key, "1", "x", 0), at(5), |row| row.count(1, 10, at(5)));
         other.update(&claims(&key, "1", "x", 0), at(6), |_| ());
-        one.changes(0, 9).0.into_iter().for_each(|row| other.merge(row));
-        other.tidy(&keys, at(7));
+        one.table.changes(0, 9).0.into_iter().for_each(|row| other.table.merge(row));
+        other.tidy(&keys, at(7), at(7));
         assert!(
             other.exhausted(&key, "1", at(7)).unwrap().contains("each host")
                 && other.exhausted(&key, "2", at(7)).is_none()
         );
         other.update(&claims(&key, "2", "y", 0), at(8), |row| row.count(1, 5, at(8)));
         assert!(other.exhausted(&key, "3", at(8)).unwrap().contains("all its hosts"));
-        other.tidy(&keys, at(86_400));
+        other.tidy(&keys, at(86_400), at(86_400));
         assert_eq!(other.exhausted(&key, "1", at(86_400)), None);
     }
 
@@ -328,19 +285,25 @@ mod tests {
         let key = key("a", |terms| terms.forget_after_seconds = Some(600));
         let (mut roster, claims) = (Roster::default(), claims(&key, "1", "x", 0));
         for (contact, caught_up, has_stopped, now, expected) in [
-            (0, None, false, 50, HostState::Live),
-            (60, None, false, 60, HostState::Late),
-            (70, Some(9_999), false, 120, HostState::Live),
-            (71, None, false, 122, HostState::Silent),
-            (130, None, false, 130, HostState::Late),
-            (140, Some(140), true, 700, HostState::Stopped),
+            (0, None, false, 50, State::Live),
+            (60, None, false, 60, State::Late),
+            (70, Some(9_999), false, 120, State::Live),
+            (71, None, false, 122, State::Silent),
+            (130, None, false, 130, State::Late),
+            (140, Some(140), true, 700, State::Stopped),
         ] {
             let report = Report { caught_up: caught_up.map(at), has_stopped, ..Report::default() };
             roster.update(&claims, at(contact), |row| row.apply(&report, at(contact)));
-            roster.tidy(&keys(&[&key]), at(now));
-            assert_eq!(roster.rows().next().unwrap().state(at(now), PATIENCE), expected, "{contact}");
+            roster.tidy(&keys(&[&key]), at(now), at(now));
+            assert_eq!(
+                roster.rows().next().unwrap().state(&keys(&[]).watch(&key, at(now), PATIENCE)),
+                expected,
+                "{contact}"
+            );
         }
-        roster.tidy(&keys(&[&key]), at(741));
-        assert_eq!(roster.rows().count(), 0);
+        roster.tidy(&keys(&[&key]), at(741), at(741));
+        assert_eq!((roster.rows().count(), roster.has("1")), (0, true));
+        roster.tidy(&keys(&[&key]), Timestamp::MAX, Timestamp::MAX);
+        assert!(!roster.has("1"));
     }
 }

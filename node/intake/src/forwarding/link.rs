@@ -76,6 +76,11 @@ impl Failed {
     pub(super) fn new(reason: impl Into<String>) -> Self {
         Self { status: None, retry_after: Duration::ZERO, reason: reason.into() }
     }
+
+    /// Tells whether the certificate of the member was refused.
+    pub(super) fn is_untrusted(&self) -> bool {
+        self.status.is_none() && self.reason.contains(UNTRUSTED)
+    }
 }
 
 /// Returns the proxy of the environment, unless it would see a credential, or cannot reach the member.
@@ -116,7 +121,7 @@ pub(super) fn plain(text: &str) -> String {
 fn explain(error: &ureq::Error) -> Failed {
     Failed::new(match error.to_string() {
         _ if matches!(error, ureq::Error::Timeout(_)) => "it did not answer in time".to_owned(),
-        text if text.contains("invalid peer certificate") => {
+        text if text.contains(UNTRUSTED) => {
             format!(
                 "{}; put a newer enrolment key into forward.key_file, or set forward.ca",
                 text.trim_start_matches("io: ")
@@ -126,6 +131,7 @@ fn explain(error: &ureq::Error) -> Failed {
     })
 }
 
+const UNTRUSTED: &str = "invalid peer certificate";
 /// How long an unused connection is kept. Members close it after 75 seconds.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);

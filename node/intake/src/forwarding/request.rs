@@ -1,19 +1,21 @@
 //! Reads the batches of one request from the store.
 
+use bytes::Bytes;
 use logmesh_api::forwarding::BATCHES_MAX;
-use logmesh_protocol::batch::BatchFrame;
+use logmesh_protocol::batch::{Batch, encode_written};
+use logmesh_protocol::forwarding::{Batches, Outbox, Sent};
+use logmesh_protocol::record::ChunkWriter;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
-use logmesh_store::{ReadError, Store};
-
-use crate::checkpoint::Batches;
+use logmesh_store::{ReadError, Store, pack, unpack_unknown};
 
 /// The batches of a request.
 #[derive(Default)]
 pub(super) struct Request {
-    pub(super) frames: Vec<BatchFrame>,
+    pub(super) sent: Vec<Sent>,
+    pub(super) bodies: Vec<Bytes>,
     pub(super) bytes: usize,
-    pub(super) unpacked_bytes: usize,
+    unpacked_bytes: usize,
     /// Whether further batches did not fit.
     pub(super) is_full: bool,
     /// The batches that are lost.
@@ -23,8 +25,9 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// Reads the first of the batches `due`: at least one, and as many as fit into `bytes_max` and the other limits.
-    pub(super) fn read(store: &Store, due: &[(SegmentId, SeqSet)], bytes_max: usize) -> Self {
+    /// Reads the first of the due batches: at least one, and as many as fit into `bytes_max` and the other limits.
+    pub(super) fn read(store: &Store, outbox: &Outbox, bytes_max: usize) -> Self {
+        let due = outbox.due();
         let mut request = Self { is_full: due.len() > SEGMENTS_MAX, ..Self::default() };
         for (segment, seqs) in due.iter().take(SEGMENTS_MAX) {
             let Ok((chosen, has_rest)) = request.choose(store, segment, seqs, bytes_max) else {
@@ -35,7 +38,13 @@ impl Request {
             let found: SeqSet = read.frames.iter().map(|frame| frame.seq).collect();
             add(&mut request.unread, *segment, &chosen.difference(&found).difference(&read.damaged));
             add(&mut request.damaged, *segment, &read.damaged);
-            request.frames.extend(read.frames);
+            for frame in read.frames {
+                let mut sent = outbox.to_send(frame.segment, frame.seq);
+                let part = sent.records.as_ref().and_then(|records| part_of(&frame.body, records));
+                sent.records.take_if(|_| part.is_none());
+                request.sent.push(sent);
+                request.bodies.push(part.unwrap_or(frame.body));
+            }
             if has_rest {
                 request.is_full = true;
                 break;
@@ -45,10 +54,10 @@ impl Request {
     }
 
     /// Returns the batches whose indexes `select` accepts.
-    pub(super) fn batches(&self, select: impl Fn(usize) -> bool) -> Batches {
+    pub(super) fn batches(&self, select: impl Fn(u32) -> bool) -> Batches {
         let mut batches = Batches::new();
-        for (_, frame) in self.frames.iter().enumerate().filter(|(at, _)| select(*at)) {
-            batches.entry(frame.segment).or_default().insert(frame.seq);
+        for (_, sent) in (0..).zip(&self.sent).filter(|(at, _)| select(*at)) {
+            batches.entry(sent.segment).or_default().insert(sent.seq);
         }
         batches
     }
@@ -61,7 +70,7 @@ impl Request {
         seqs: &SeqSet,
         bytes_max: usize,
     ) -> Result<(SeqSet, bool), ReadError> {
-        let mut count = self.frames.len();
+        let mut count = self.sent.len();
         for range in seqs.ranges() {
             let end = range.end.min(range.start.saturating_add(BATCHES_MAX as u32 + 1));
             for (seq, entry) in store.ledger_within(segment, range.start..end)? {
@@ -77,6 +86,20 @@ impl Request {
     }
 }
 
+/// Returns a compressed batch with only these records. `None` if an erasure has changed their indexes.
+fn part_of(body: &[u8], records: &SeqSet) -> Option<Bytes> {
+    let whole = unpack_unknown(body).ok()?;
+    let batch = Batch::decode(&whole).ok().filter(|batch| batch.notes.erased.is_none())?;
+    let all = batch.chunks.iter().flat_map(|chunk| chunk.records().map(move |record| (chunk, record)));
+    let mut writer = ChunkWriter::new();
+    for (_, (chunk, record)) in (0..).zip(all).filter(|(at, _)| records.contains(*at)) {
+        let record = record.ok()?;
+        let stream = writer.stream(chunk.streams[record.stream as usize]);
+        writer.push_bytes(stream, record.timestamp, record.metadata, record.line);
+    }
+    Some(pack(&encode_written(&batch.notes, &batch.segment, batch.seq, batch.tenant, vec![writer])))
+}
+
 fn add(batches: &mut Batches, segment: SegmentId, seqs: &SeqSet) {
     if !seqs.is_empty() {
         let known = batches.entry(segment).or_default();
@@ -88,6 +111,6 @@ fn add(batches: &mut Batches, segment: SegmentId, seqs: &SeqSet) {
 pub(super) const BYTES_MAX: usize = 900 << 10;
 /// The same before compression. After a lost answer, a second member can get these records, too. They are fewer than the
 /// 100,000 duplicates that a query can subtract.
-pub(super) const UNPACKED_BYTES_MAX: usize = 2 << 20;
+const UNPACKED_BYTES_MAX: usize = 2 << 20;
 /// Maximum segments of a request. Members limit the hours of a push.
 const SEGMENTS_MAX: usize = 64;

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use logmesh_collect::POSITION_PREFIX;
+use logmesh_protocol::forwarding::{LOST_KEY, Outbox, SETTINGS_PREFIX};
 use logmesh_runtime::config::Config;
 use logmesh_store::{Recovered, Store};
 use thiserror::Error;
 use tracing::{info, warn};
 
-use super::outbox::{LOST_KEY, Outbox, SETTINGS_PREFIX};
 use super::saved::{self, Saved, read_private, write_private};
 
 /// Why a node does not start in the role that its settings ask for.
@@ -36,7 +36,8 @@ pub enum RoleError {
     /// A forwarder would become a member before members have its records.
     #[error(
         "this forwarder cannot become a member yet, because members have not confirmed {0} of its batches. Start it with \
-         forward.to until `logmesh status` shows none, and stop it cleanly"
+         forward.to until `logmesh status` shows none, and stop it cleanly. `logmesh hosts discard` on a member gives \
+         up those that members refuse"
     )]
     Unconfirmed(u64),
     /// The data directory cannot be changed.
@@ -81,8 +82,9 @@ pub fn settle(config: &Config, store: &Store, found: &Recovered, past: Past) -> 
             let holdings = found.segments.iter().map(|segment| (segment.segment, segment.held.clone(), 0));
             let mut holdings = Vec::from_iter(holdings);
             holdings.sort_by_key(|(segment, ..)| *segment);
-            let has_enrolled = settings.len() > 1 || Saved::read(data).map_err(of_data)?.credential.is_some();
-            let unconfirmed = Outbox::new(&settings, holdings).unconfirmed().1.batches;
+            let outbox = Outbox::new(&settings, holdings);
+            let has_enrolled = outbox.has_delivered() || Saved::read(data).map_err(of_data)?.credential.is_some();
+            let unconfirmed = outbox.unconfirmed().1.batches;
             to_member(has_enrolled, !config.own.seeds.is_empty(), unconfirmed)?
         }
     };

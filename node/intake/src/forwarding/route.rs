@@ -58,14 +58,6 @@ impl Route {
         self.members[self.present].ready_at
     }
 
-    /// Changes to a member, if it is known and has no pause.
-    pub(super) fn turn_to(&mut self, url: &str, now: Instant) {
-        let found = self.members.iter().position(|member| member.url == url && member.ready_at <= now);
-        if let Some(at) = found.filter(|at| *at != self.present) {
-            (self.present, self.retries) = (at, None);
-        }
-    }
-
     /// Notes an answer. One to a report alone does not show that the member takes batches again.
     pub(super) fn on_answer(&mut self, ends_failures: bool) {
         self.retries = Some(RETRIES);

@@ -1,14 +1,18 @@
 //! The job of a forwarder: sends batches and reports, one request at a time, and keeps the store within its budget.
 
+mod state;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, OptionFuture};
 use logmesh_api::forwarding::{self as wire, Answer, BATCHES_PATH, REPORT_PATH, Report};
-use logmesh_api::hosts;
+pub use logmesh_protocol::forwarding::Holdings;
+use logmesh_protocol::forwarding::{Batches, Checkpoint, Outbox, SETTINGS_PREFIX};
 use logmesh_protocol::replica::Input;
-use logmesh_protocol::time::Timestamp;
+use logmesh_protocol::time::Now;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::jobs::{Failure, Outcome};
 use logmesh_runtime::mesh::Mesh;
@@ -22,12 +26,9 @@ use tracing::{error, info, warn};
 
 use super::enrol::Key;
 use super::link::{Failed, pause_of, plain};
-pub use super::outbox::Holdings;
-use super::outbox::{Outbox, SETTINGS_PREFIX};
-use super::request::{BYTES_MAX, Request, UNPACKED_BYTES_MAX};
+use super::request::{BYTES_MAX, Request};
 use super::route::with_jitter;
-use super::{Closed, Forwarding, Progress, Session};
-use crate::checkpoint::{Batches, Checkpoint};
+use super::{Forwarding, Session};
 
 /// The parts of the node on which the job works.
 #[expect(missing_docs, reason = "the names explain themselves")]
@@ -48,22 +49,21 @@ pub struct Sender {
     outbox: Outbox,
     times: Times,
     checkpoints: Checkpoints,
-    /// The time up to which everything is collected, and the one up to which it is also sent.
-    collected_until: Option<Timestamp>,
-    caught_up: Option<Timestamp>,
+    clock: Clock,
+    /// The time up to which the lines of this host are stored.
+    collected_until: Option<Now>,
     /// Whether the last report has shown the forwarder as behind.
     was_behind: bool,
     /// Maximum size of the next request. It shrinks if a member or a proxy refuses a request as too large.
     bytes_max: usize,
-    /// The size before compression of the batches that were sent since the outbox was saved.
-    unsaved_bytes: usize,
     saved_lost: u64,
-    /// The lost batches at the start.
-    earlier_lost: u64,
     sent_bytes: u64,
     refused_records: u64,
-    /// When and why members last refused records for good, and last put batches off.
-    refusal: Option<(Instant, String)>,
+    /// Why members last refused records. It can quote them.
+    refusal: String,
+    /// The tenants with refused records, each with a reason that quotes none.
+    causes: BTreeMap<String, String>,
+    /// When and why batches were last put off.
     delay: Option<(Instant, String)>,
 }
 
@@ -71,8 +71,7 @@ pub struct Sender {
 struct Times {
     looked: Instant,
     aged: Instant,
-    saved: Instant,
-    turned: Instant,
+    next_save: Instant,
     last_receipt: Instant,
     last_batches: Instant,
     next_report: Instant,
@@ -86,8 +85,8 @@ struct Times {
 
 #[derive(Default)]
 struct Checkpoints {
-    collected: Checkpoint<Option<Timestamp>>,
     sent: Checkpoint<Instant>,
+    copied: Checkpoint<Instant>,
     confirmed: Checkpoint<Instant>,
 }
 
@@ -104,13 +103,14 @@ impl Sender {
     pub fn new(parts: Parts, session: Session, holdings: Holdings) -> Self {
         let settings = parts.store.settings(SETTINGS_PREFIX);
         let settings = settings.inspect_err(|error| error!(%error, "cannot read which batches are confirmed"));
-        let (outbox, now) = (Outbox::new(&settings.unwrap_or_default(), holdings), Instant::now());
+        let (mut outbox, now) = (Outbox::new(&settings.unwrap_or_default(), holdings), Instant::now());
+        let clock = Clock::start();
+        outbox.begin(clock.now().instant, rand::random());
         session.terms().inspect(|terms| parts.shared.set_terms(terms));
         let times = Times {
             looked: now,
             aged: now,
-            saved: now,
-            turned: now,
+            next_save: now,
             last_receipt: now,
             last_batches: now,
             next_report: now,
@@ -124,16 +124,15 @@ impl Sender {
             times,
             checkpoints: Checkpoints::default(),
             collected_until: None,
-            caught_up: None,
+            clock,
             was_behind: false,
             bytes_max: BYTES_MAX,
-            unsaved_bytes: 0,
-            saved_lost: outbox.lost,
-            earlier_lost: outbox.lost,
+            saved_lost: outbox.lost().0,
             outbox,
             sent_bytes: 0,
             refused_records: 0,
-            refusal: None,
+            refusal: String::new(),
+            causes: BTreeMap::new(),
             delay: None,
         }
     }
@@ -149,7 +148,7 @@ impl Sender {
                 return Ok(());
             }
             flight = flight.or_else(|| self.next_flight());
-            let wake = [self.times.deadline, self.next_save(), flight.is_none().then(|| self.next_turn())];
+            let wake = [self.times.deadline, flight.is_none().then(|| self.next_turn())];
             let (wake, next_look) = (wake.into_iter().flatten().min(), self.times.looked + LOOK_PAUSE);
             tokio::select! {
                 Some(outcome) = OptionFuture::from(flight.as_mut().map(|(_, answer)| answer)) => {
@@ -168,100 +167,55 @@ impl Sender {
     async fn look(&mut self) -> Outcome {
         let now = Instant::now();
         self.collected_until = self.collected_until().or(self.collected_until);
-        let holdings = self.parts.mesh.ask(|replica, _| replica.holdings()).await;
+        let found = self.parts.mesh.ask(|replica, _| (replica.holdings(), replica.expired())).await;
+        let (holdings, expired) = found.ok_or_else(Failure::no_state_machine)?;
         if now >= self.times.aged + NEW_FOR {
             self.outbox.age();
             self.times.aged = now;
         }
-        self.outbox.update(holdings.ok_or_else(Failure::no_state_machine)?);
+        self.outbox.update(holdings);
+        self.outbox.advance(self.clock.now().instant, self.collected_until);
         self.times.looked = now;
         if self.times.resume.take_if(|at| *at <= now).is_some() {
             self.outbox.resume();
         }
-        let is_disk_full = self.parts.store.disk().state == DiskState::Full;
-        for (segment, seqs) in self.outbox.surplus(if is_disk_full { 0 } else { self.parts.shared.disk_max }) {
+        let (shared, is_disk_full) = (self.parts.shared.clone(), self.parts.store.disk().state == DiskState::Full);
+        let is_last = self.times.deadline.is_some() && shared.is_short_lived();
+        if (is_last || is_disk_full || shared.progress.borrow().is_full) && self.outbox.recall_stranded() {
+            warn!(
+                "cannot wait for a member that is away; the records that only it has are sent again, and may count twice"
+            );
+        }
+        for (segment, seqs) in self.outbox.surplus(if is_disk_full { 0 } else { shared.disk_max }, &expired) {
             self.parts.mesh.tell(Input::Discard(segment, seqs)).await;
         }
-        self.publish(now);
-        let is_urgent = self.unsaved_bytes >= UNPACKED_BYTES_MAX / 2 || self.outbox.lost != self.saved_lost;
-        if is_urgent || self.next_save().is_some_and(|at| at <= now) {
+        // Saving before the next request limits what a crash repeats to the request that the member remembers.
+        if self.times.next_save <= now {
             self.save().await;
         }
+        self.publish(now);
         Ok(())
-    }
-
-    /// Returns the time up to which the lines of this host are stored, if it is known.
-    fn collected_until(&self) -> Option<Timestamp> {
-        if !self.parts.collects {
-            return Some(Clock::timestamp());
-        }
-        // The lag counts only from the start, although the unread lines can be much older.
-        let is_known = |lag: &Duration| {
-            self.collected_until.is_some() || (lag.is_zero() && self.parts.shared.started.elapsed() > 2 * COLLECT_TIME)
-        };
-        Some(Clock::timestamp().saturating_sub(self.collection_lag().filter(is_known)? + COLLECT_TIME))
-    }
-
-    fn collection_lag(&self) -> Option<Duration> {
-        let sources = self.parts.metrics.collection.status()?.sources;
-        Some(Duration::from_secs(sources.iter().map(|source| source.lag_seconds).max().unwrap_or(0)))
-    }
-
-    fn publish(&mut self, now: Instant) {
-        let ((unsent, unsent_amount), (unconfirmed, amount)) = (self.outbox.unsent(), self.outbox.unconfirmed());
-        if self.caught_up > Some(Clock::timestamp()) {
-            // The clock was set back.
-            self.checkpoints.collected = Checkpoint::default();
-        }
-        self.caught_up = self.checkpoints.collected.advance(self.collected_until, unsent.clone()).flatten();
-        let recent = |noted: &Option<(Instant, String)>, time: Duration| {
-            noted.as_ref().filter(|(at, _)| now < *at + time).map(|(_, reason)| reason.clone())
-        };
-        let (disk_max, lost) = (self.parts.shared.disk_max, self.outbox.lost - self.earlier_lost);
-        let problems = [
-            (amount.bytes >= disk_max).then(|| Closed::Budget { disk_max }.to_string()),
-            recent(&self.delay, POSTPONE_TIME).filter(|_| unsent_amount.batches > 0),
-            (lost > 0).then(|| format!("retention or damage has removed {lost} batches before they were sent")),
-        ];
-        let status = hosts::Forwarding {
-            host: self.session.terms().map(|terms| terms.host.clone()).unwrap_or_default(),
-            member: self.session.answering.clone(),
-            unsent_batches: unsent_amount.batches,
-            unconfirmed_batches: amount.batches,
-            unconfirmed_bytes: amount.bytes,
-            is_outdated: false,
-            sent_bytes: self.sent_bytes,
-            refused_records: self.refused_records,
-            lost_batches: self.outbox.lost,
-            problems: self.session.problems().chain(problems.into_iter().flatten()).collect(),
-        };
-        self.parts.metrics.health.unconfirmed_bytes.set(i64::try_from(amount.bytes).unwrap_or(i64::MAX));
-        self.parts.shared.progress.send_replace(Progress {
-            status,
-            refusal: recent(&self.refusal, REFUSAL_SHOWN_FOR),
-            counted_until: Some(now),
-            sent_until: self.checkpoints.sent.advance(now, unsent),
-            confirmed_until: self.checkpoints.confirmed.advance(now, unconfirmed),
-        });
-    }
-
-    fn next_save(&self) -> Option<Instant> {
-        self.outbox.has_changes().then_some(self.times.saved + SAVE_PAUSE)
     }
 
     /// Saves the outbox. If that fails, a restart only sends some batches again.
     async fn save(&mut self) {
-        if self.outbox.lost != self.saved_lost {
-            error!(batches = self.outbox.lost - self.saved_lost, "retention or damage has removed unsent records");
+        let lost = self.outbox.lost().0;
+        if std::mem::replace(&mut self.saved_lost, lost) != lost {
+            error!("records that members lack are no longer on this host; `logmesh status` has their time");
         }
-        (self.times.saved, self.unsaved_bytes, self.saved_lost) = (Instant::now(), 0, self.outbox.lost);
         let (store, changes, (reply, answer)) = (&self.parts.store, self.outbox.changes(), oneshot::channel());
+        if changes.is_empty() {
+            return;
+        }
         store.commit_with(Commit::Append(Vec::new()), changes.clone().into(), Box::new(|done| _ = reply.send(done)));
         // A full disk refuses commits, but its reserve takes single settings.
         let singly = || block_in_place(|| changes.iter().try_for_each(|(key, value)| store.put_setting(key, value)));
         match if matches!(answer.await, Ok(Ok(_))) { Ok(()) } else { singly() } {
             Ok(()) => self.outbox.on_saved(),
-            Err(error) => warn!(%error, "cannot save which batches are confirmed"),
+            Err(error) => {
+                warn!(%error, "cannot save which batches are confirmed");
+                self.times.next_save = Instant::now() + SAVE_PAUSE;
+            }
         }
     }
 
@@ -280,7 +234,6 @@ impl Sender {
     /// Starts the request that is due, if any.
     fn next_flight(&mut self) -> Option<Flight> {
         let now = Instant::now();
-        self.return_for_receipts(now);
         let has_batches = self.next_batches().is_some_and(|at| at <= now);
         if !has_batches && now < self.times.next_report && !(self.was_behind && self.is_current()) {
             return None;
@@ -291,8 +244,8 @@ impl Sender {
             return Some((Purpose::Enrol(key), self.session.link.start(call)));
         }
         let request = if has_batches && self.session.route.is_proven() { self.read(now) } else { Request::default() };
-        let path = if request.frames.is_empty() { REPORT_PATH } else { BATCHES_PATH };
-        let (report, bodies) = (self.report(), request.frames.iter().map(|frame| &frame.body[..]));
+        let path = if request.sent.is_empty() { REPORT_PATH } else { BATCHES_PATH };
+        let (report, bodies) = (self.report(&request.sent), request.bodies.iter().map(|body| &body[..]));
         self.was_behind = !self.is_current();
         let Some(call) = self.session.call(path, wire::encode(&report, bodies)) else {
             (self.times.next_report, self.was_behind) = (now + KEY_POLL_PAUSE, false);
@@ -301,17 +254,8 @@ impl Sender {
         Some((Purpose::Deliver(request), self.session.link.start(call)))
     }
 
-    /// Now and then, tries a member that still has the only copy of many batches.
-    fn return_for_receipts(&mut self, now: Instant) {
-        let other = self.outbox.receipt_members().find(|member| *member != self.session.route.member());
-        if let Some(member) = other.filter(|_| now >= self.times.turned + RETURN_PAUSE) {
-            self.session.route.turn_to(member, now);
-            (self.times.turned, self.times.next_report) = (now, now.max(self.session.route.ready_at()));
-        }
-    }
-
     fn read(&mut self, now: Instant) -> Request {
-        let request = block_in_place(|| Request::read(&self.parts.store, &self.outbox.due(), self.bytes_max));
+        let request = block_in_place(|| Request::read(&self.parts.store, &self.outbox, self.bytes_max));
         self.outbox.give_up(&request.damaged);
         if !request.unread.is_empty() {
             self.postpone(&request.unread, POSTPONE_TIME, "some records cannot be read from the disk".to_owned());
@@ -320,35 +264,6 @@ impl Sender {
             self.times.last_batches = now;
         }
         request
-    }
-
-    fn report(&self) -> Report {
-        let (unsent, amount) = self.outbox.unsent();
-        Report {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            caught_up: self.caught_up,
-            oldest_unsent: self.oldest_unsent(&unsent),
-            unsent_bytes: amount.bytes,
-            lost_batches: self.outbox.lost,
-            retention_seconds: self.parts.settings.current().retention.as_secs(),
-            has_stopped: false,
-            has_receipts: self.outbox.receipt_members().next().is_some(),
-            terms: self.session.terms().map(|terms| terms.digest.clone()).unwrap_or_default(),
-            matched_rules: Some(self.parts.shared.matches.recent(Clock::timestamp())),
-        }
-    }
-
-    fn oldest_unsent(&self, unsent: &Batches) -> Option<Timestamp> {
-        let oldest = unsent.keys().next().map(|segment| segment.window);
-        // After a restart, members still have the time of an earlier report.
-        let caught_up = self.caught_up.unwrap_or_else(Clock::timestamp);
-        oldest.filter(|window| window.end() <= caught_up).map(|window| window.start())
-    }
-
-    /// Tells whether a report would show no delay.
-    fn is_current(&self) -> bool {
-        let recently = Clock::timestamp().saturating_sub(2 * (self.session.report_interval() + COLLECT_TIME));
-        self.caught_up >= Some(recently) && self.oldest_unsent(&self.outbox.unsent().0).is_none()
     }
 
     fn on_outcome(&mut self, purpose: Purpose, outcome: Result<Answer, Failed>) {
@@ -365,43 +280,64 @@ impl Sender {
 
     fn on_answer(&mut self, request: &Request, mut answer: Answer) {
         let (now, member) = (Instant::now(), self.session.route.member().to_owned());
-        answer.later.sort_unstable();
-        let is_later = |at: usize| answer.later.binary_search(&at).is_ok();
-        let (taken, later) = (request.batches(|at| !is_later(at)), request.batches(is_later));
+        let (reply, was_held_up) = (answer.take_reply(), self.outbox.state(self.clock.now()).is_held_up);
+        let (later, refused_before) = (request.batches(|at| reply.later.contains(at)), self.outbox.refused().1.batches);
         let reason = plain(answer.reason.as_deref().unwrap_or_default());
         if !later.is_empty() {
             let pause = with_jitter(pause_of(answer.retry_after_seconds.max(1)));
             self.postpone(&later, pause, format!("the member {member} takes some records only later: {reason}"));
-            self.times.next_batches = now + if taken.is_empty() { pause.min(PAUSE_MAX) } else { Duration::ZERO };
-        }
-        if answer.refused > 0 {
-            self.refused_records = self.refused_records.saturating_add(answer.refused);
-            if self.refusal.replace((now, reason)).is_none() {
-                warn!(member, records = answer.refused, "records refused; `logmesh status` counts them, and says why");
-            }
+            let is_all = reply.later.len() >= request.sent.len() as u64;
+            self.times.next_batches = now + if is_all { pause.min(PAUSE_MAX) } else { Duration::ZERO };
         }
         if answer.receipt.is_some() || self.session.answering.as_ref() != Some(&member) {
-            (self.times.last_receipt, self.times.turned) = (now, now);
+            self.times.last_receipt = now;
         }
-        self.outbox.on_answer(&member, &answer, (taken, request.unpacked_bytes), now);
-        self.session.on_answer(&mut answer, !request.frames.is_empty() || self.outbox.due().is_empty());
+        // A limit, the key or the member has changed.
+        if answer.terms.is_some() {
+            self.outbox.retry_refused();
+        }
+        self.outbox.handle_reply(self.clock.now(), &request.sent, &reply);
+        self.note_refusals(&answer, reason, refused_before);
+        self.session.on_answer(&mut answer, !request.sent.is_empty() || self.outbox.due().is_empty());
         self.sent_bytes += request.bytes as u64;
-        self.unsaved_bytes += request.unpacked_bytes;
         self.bytes_max = BYTES_MAX.min(self.bytes_max + request.bytes / 16);
         // The pauses grow from the start, which has little to report, and from the last receipt.
-        let has_receipts = self.outbox.receipt_members().any(|issuer| issuer == member);
+        let Report { has_receipts, is_held_up, .. } = self.outbox.state(self.clock.now());
         let soon = [
             Some(COLLECT_TIME.max(now - self.parts.shared.started)),
             has_receipts.then(|| now - self.times.last_receipt),
+            (is_held_up != was_held_up).then_some(Duration::ZERO),
         ];
         let regular = self.session.report_interval().mul_f64(rand::random_range(0.9..1.0));
         self.times.next_report = now + soon.into_iter().flatten().fold(regular, Duration::min).max(LOOK_PAUSE);
     }
 
+    /// Keeps the reasons for as long as records are refused. Counts no records that were refused before.
+    fn note_refusals(&mut self, answer: &Answer, reason: String, batches_before: u64) {
+        let batches = self.outbox.refused().1.batches;
+        if batches == 0 {
+            return self.causes.clear();
+        }
+        if self.refusal.is_empty() && answer.refused > 0 {
+            warn!(
+                records = answer.refused,
+                "members refuse records, which wait on this host; `logmesh status` says why"
+            );
+        }
+        if batches > batches_before {
+            self.refused_records = self.refused_records.saturating_add(answer.refused);
+        }
+        if answer.refused > 0 {
+            self.refusal = reason;
+            self.causes.extend(answer.causes.clone().into_iter().take(CAUSES_MAX.saturating_sub(self.causes.len())));
+        }
+    }
+
     fn on_failure(&mut self, request: &Request, failed: &Failed) {
+        self.outbox.handle_failure();
         self.was_behind = false;
-        if matches!(failed.status, Some(400 | 413)) && !request.frames.is_empty() {
-            match request.frames.len() {
+        if matches!(failed.status, Some(400 | 413)) && !request.sent.is_empty() {
+            match request.sent.len() {
                 1 => self.postpone(&request.batches(|_| true), POSTPONE_TIME, format!("a batch is held up: {failed}")),
                 _ => self.bytes_max = request.bytes / 2,
             }
@@ -410,7 +346,7 @@ impl Sender {
         }
         self.session.on_failure(failed);
         // A member that takes no batches still gets the regular reports.
-        if request.frames.is_empty() || !self.session.route.is_proven() {
+        if request.sent.is_empty() || !self.session.route.is_proven() {
             self.times.next_report = self.session.route.ready_at();
         }
     }
@@ -432,7 +368,7 @@ impl Sender {
     /// Tells whether a stopping node has done all that it can.
     fn is_over(&self, is_in_flight: bool) -> bool {
         self.times.deadline.is_some_and(|deadline| {
-            let is_done = self.outbox.unconfirmed().0.is_empty() || self.next_turn() > deadline;
+            let is_done = self.outbox.unconfirmed().0 == self.outbox.refused().0 || self.next_turn() > deadline;
             deadline <= Instant::now() || (is_done && !is_in_flight)
         })
     }
@@ -442,7 +378,14 @@ impl Sender {
         self.save().await;
         let unsent_batches = self.outbox.unsent().1.batches;
         let is_collected = self.parts.shared.is_collected.load(Ordering::SeqCst);
-        let body = wire::encode(&Report { has_stopped: unsent_batches == 0 && is_collected, ..self.report() }, []);
+        let mut report = self.report(&[]);
+        if unsent_batches == 0 && is_collected && !report.is_held_up {
+            // The host may have written further lines since the stop began.
+            let draining =
+                self.times.deadline.map(|it| (it - self.parts.shared.drain_time()).elapsed()).unwrap_or_default();
+            (report.has_stopped, report.caught_up) = (true, Some(Clock::timestamp().saturating_sub(draining)));
+        }
+        let body = wire::encode(&report, []);
         match unsent_batches {
             0 => info!("members have all stored records of this host"),
             _ => warn!(unsent_batches, "stopping before members have all records; the next start sends them"),
@@ -461,7 +404,7 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 const GATHER_TIME: Duration = Duration::from_millis(500);
 /// How long batches go before the backlog.
 const NEW_FOR: Duration = Duration::from_secs(5);
-/// Maximum time for which few confirmations are not saved.
+/// The pause after a failure to save the outbox.
 const SAVE_PAUSE: Duration = Duration::from_secs(10);
 /// The time after which collection without lag has stored a line.
 const COLLECT_TIME: Duration = Duration::from_secs(1);
@@ -469,11 +412,9 @@ const COLLECT_TIME: Duration = Duration::from_secs(1);
 const POSTPONE_TIME: Duration = Duration::from_secs(60);
 /// Maximum time for which postponed batches delay the others, which may belong to another tenant.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// The time between two attempts to return to a member with receipts.
-const RETURN_PAUSE: Duration = Duration::from_secs(60);
 /// The time between two looks for a missing enrolment key.
 const KEY_POLL_PAUSE: Duration = Duration::from_secs(1);
-/// How long refused records count as a problem.
-const REFUSAL_SHOWN_FOR: Duration = Duration::from_hours(1);
+/// Maximum tenants whose reasons for refusals are kept.
+const CAUSES_MAX: usize = 1_000;
 /// Maximum attempts to send the last report. Enough for the retries of one member, and for two others.
 const LAST_ATTEMPTS: usize = 5;

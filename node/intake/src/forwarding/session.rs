@@ -40,7 +40,7 @@ pub struct Session {
     /// When a failure was last logged, and whether its end was.
     warned: Option<(Instant, bool)>,
     /// Why the last attempt to enrol or to write the file failed.
-    local_problem: Option<String>,
+    pub(super) local_problem: Option<String>,
 }
 
 impl Session {
@@ -148,6 +148,12 @@ impl Session {
         }
         let since = self.failure.as_ref().map_or(now, |(since, _)| *since);
         self.failure = Some((since, format!("{member}: {}{advice}", failed.reason)));
+        // The file of authorities may have changed.
+        if failed.is_untrusted()
+            && let Ok(link) = block_in_place(|| Link::new(&self.settings, &self.trusted))
+        {
+            self.link = link;
+        }
         // A newer key has the present certificates of members.
         if failed.status.is_none()
             && let Ok(key) = block_in_place(|| self.read_key())

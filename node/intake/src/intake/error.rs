@@ -70,7 +70,7 @@ impl IntakeError {
             Self::Body(_) | Self::Bug | Self::Forwarder(Closed::Tenant { .. }) => return None,
             Self::Limit(exceeded) => return exceeded.retry_after,
             Self::Memory | Self::Store | Self::NotRelayed => 1,
-            Self::Stopping | Self::DiskFailed(_) | Self::Forwarder(Closed::Budget { .. }) => 5,
+            Self::Stopping | Self::DiskFailed(_) | Self::Forwarder(Closed::Budget { .. } | Closed::Refused { .. }) => 5,
             // Peers confirm a clock within 30 seconds.
             Self::DiskFull { .. } | Self::Clock { .. } => 30,
             // The node accepts records only after an operator lets it join again.

@@ -46,6 +46,8 @@ pub struct Health {
     pub certificate_expiry_seconds: Gauge,
     /// The size of the records that a forwarder keeps until members confirm them.
     pub unconfirmed_bytes: Gauge,
+    /// Number of forwarders with a problem.
+    pub troubled_forwarders: Gauge,
     members: Family<ByState, Gauge>,
     forwarders: Family<ByState, Gauge>,
 }
@@ -117,6 +119,7 @@ impl Health {
                 "forward_unconfirmed_bytes",
                 "Size of the records of a forwarder that members have not confirmed",
             ),
+            troubled_forwarders: gauge("forwarders_troubled", "Forwarders of the mesh that have a problem"),
             members: Family::default(),
             forwarders: Family::default(),
         };

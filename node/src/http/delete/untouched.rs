@@ -47,11 +47,12 @@ pub(super) async fn places(app: &App, requests: &[RequestStatus]) -> Result<Vec<
 fn forwarders(app: &App) -> Option<Untouched> {
     app.policies.table().rows().find(|row| row.key.starts_with(Kind::Revocation.prefix()))?;
     let longest =
-        app.forwarders.roster.lock().rows().map(|row| row.retention_seconds).max().filter(|seconds| *seconds > 0);
+        app.forwarders.roster.lock().table.all().map(|row| row.retention_seconds).max().filter(|seconds| *seconds > 0);
     let term = longest
         .map_or(String::new(), |it| format!(", by their reports up to {}", human_duration(Duration::from_secs(it))));
-    let message =
-        format!("A forwarder keeps the records of its own host for as long as its retention and budget allow{term}.");
+    let message = format!(
+        "A forwarder keeps the records of its own host for as long as its retention and budget allow{term}, and unconfirmed ones until members take them."
+    );
     Some(named(Place::Forwarders, &message))
 }
 

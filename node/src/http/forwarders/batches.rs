@@ -1,25 +1,34 @@
 //! Stores the batches of one request of a forwarder, within its limits and those of its tenants.
 
-use std::collections::BTreeMap;
+mod outcome;
+
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
-use logmesh_ingest::{BodyError, Limits, forwarded};
+use logmesh_api::hosts::ID_LABEL;
+use logmesh_ingest::forwarded::{self, Rejections};
+use logmesh_ingest::{BodyError, Limits};
 use logmesh_intake::forwarders::key::Identity;
 use logmesh_intake::forwarders::roster::Limited;
-use logmesh_intake::forwarders::row::Row;
-use logmesh_intake::{Delivery, IntakeError, Stored, run_decoder};
+use logmesh_intake::{Delivery, IntakeError, Known, Stored, run_decoder};
+use logmesh_logql::QueryParams;
 use logmesh_protocol::batch::BATCH_BYTES_MAX;
+use logmesh_protocol::forwarding::{Report, Row};
+use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_query::{QueryError, Scope};
 use logmesh_runtime::budget::Share;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::recorder::RESERVED_TENANTS;
 use logmesh_store::{unpack_unknown, unpacked_len};
+use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
+use tracing::warn;
 
+use self::outcome::{Outcome, Part};
 use crate::app::SharedApp;
 use crate::http::refusal::Refused;
 
@@ -33,23 +42,19 @@ pub(super) struct Turn {
     decoder: Option<OwnedSemaphorePermit>,
 }
 
-/// The fate of the batches of a request.
-#[derive(Default)]
-pub(super) struct Outcome {
-    pub(super) later: Vec<usize>,
-    pub(super) retry_after: Duration,
-    pub(super) refused: u64,
-    pub(super) reason: Option<String>,
-    /// Whether some are stored only on this member so far.
-    pub(super) has_one_copy: bool,
-}
-
 /// The uncompressed batches of one tenant.
 #[derive(Default)]
 struct Group {
-    indexes: Vec<usize>,
+    parts: Vec<Part>,
     batches: Vec<Vec<u8>>,
-    records: u64,
+}
+
+/// The results of decoding that the intake does not return.
+#[derive(Default)]
+struct Decoded {
+    /// The size of the records.
+    bytes: usize,
+    rejections: Vec<Rejections>,
 }
 
 impl Turn {
@@ -64,7 +69,12 @@ impl Turn {
     }
 
     /// Stores compressed batches. `share` is the memory of the body.
-    pub(super) async fn store(mut self, packed: Vec<Bytes>, mut share: Share) -> Result<Outcome, Refused> {
+    pub(super) async fn store(
+        mut self,
+        report: Report,
+        packed: Vec<Bytes>,
+        mut share: Share,
+    ) -> Result<Outcome, Refused> {
         let sent: usize = packed.iter().map(Bytes::len).sum();
         let unpacked: usize = packed.iter().filter_map(|batch| unpacked_len(batch).ok()).sum();
         self.spent = self.spent.max(sent as u64);
@@ -78,69 +88,108 @@ impl Turn {
         share.grow(sent + unpacked).await?;
         self.spent = self.spent.max(unpacked as u64);
         let identity = self.identity.clone();
-        let (groups, mut outcome) = run_decoder(unpacked, move || by_tenant(&identity, &packed)).await?;
-        let mut result = Ok(());
+        let stored = self.app.forwarders.roster.lock().table.unanswered(&identity.claims.id).iter().copied().collect();
+        let (groups, mut outcome) = run_decoder(unpacked, move || by_tenant(&identity, &packed, &stored)).await?;
         for (tenant, group) in groups {
-            result = self.store_group(tenant, group, &mut outcome).await;
-            if result.is_err() {
-                break;
-            }
+            let resent = group.parts.partition_point(|part| report.first_resent.is_none_or(|first| part.index < first));
+            let known = self.find_known(&tenant, &group.batches[resent..]).await?;
+            self.store_group(tenant, group, known, &mut outcome).await?;
         }
-        self.change_row(|row| row.refused_records = row.refused_records.saturating_add(outcome.refused));
-        result.map(|()| outcome)
+        if report.clock.is_none() && outcome.adapt_to_older_forwarder() > 0 {
+            self.change_row(|row| {
+                row.refused_records = row.refused_records.saturating_add(outcome.refused);
+                row.note_loss(TimeRange { start: Timestamp::default(), end: Clock::timestamp() });
+            });
+        }
+        Ok(outcome)
     }
 
-    async fn store_group(&mut self, tenant: String, group: Group, outcome: &mut Outcome) -> Result<(), Refused> {
-        let (Group { indexes, batches, records }, decoded) = (group, Arc::new(AtomicU64::new(0)));
-        let unpacked = batches.iter().map(Vec::len).sum::<usize>() as u64;
-        let stored = self.push(tenant, batches, decoded.clone()).await;
+    /// Reads the stored entries of the forwarder from the times of `batches`. In doubt, a record is stored twice.
+    async fn find_known(&self, tenant: &str, batches: &[Vec<u8>]) -> Result<Known, Refused> {
+        let (mut known, claims) = (Known::default(), &self.identity.claims);
+        for TimeRange { start, end } in forwarded::ranges(batches).into_iter().take(KNOWN_HOURS_MAX) {
+            let query =
+                logmesh_logql::parse(&format!("{{{ID_LABEL}={:?}}}", claims.id)).expect("an id has only digits");
+            let (scope, limit) = (Scope::new(vec![tenant.to_owned()], None), (KNOWN_MAX - known.count()) as u32);
+            let params = QueryParams { limit, ..QueryParams::range(start, end, Duration::from_secs(1)) };
+            let found = self.app.queries.read_entries(&scope, &query, &params, |entries| known.with(&entries)).await;
+            match found {
+                Ok((more, _)) if more.count() < KNOWN_MAX => known = more,
+                Err(QueryError::Busy(_) | QueryError::Looking | QueryError::Stopping) => return Err(busy()),
+                Ok(_) | Err(_) => {
+                    warn!(
+                        host = claims.host,
+                        "cannot compare all resent records with the stored ones; some may count twice"
+                    );
+                    return Ok(found.map(|(known, _)| known).unwrap_or_default());
+                }
+            }
+        }
+        Ok(known)
+    }
+
+    async fn store_group(
+        &mut self,
+        tenant: String,
+        group: Group,
+        known: Known,
+        outcome: &mut Outcome,
+    ) -> Result<(), Refused> {
+        let (Group { parts, batches }, decoded) = (group, Arc::<Mutex<Decoded>>::default());
+        let unpacked = batches.iter().map(Vec::len).sum::<usize>();
+        outcome.has_one_copy |= known.count() > 0;
+        let stored = self.push(tenant, batches, known, decoded.clone()).await;
+        let Decoded { bytes, rejections } = std::mem::take(&mut *decoded.lock());
         // Stamped labels can make the records much larger than the batches.
-        let bytes = decoded.load(Ordering::Relaxed).max(unpacked);
-        self.spent += bytes - unpacked;
+        self.spent += bytes.saturating_sub(unpacked) as u64;
         let error = match stored {
             Ok(Stored { accepted, copies, postponed, .. }) => {
-                self.change_row(|row| row.count(accepted.record_count, bytes, Clock::timestamp()));
+                // Refused records come again, and must not use up the volume of the day.
+                let bytes = if accepted.rejected.is_empty() { bytes.max(unpacked) } else { bytes };
+                self.change_row(|row| row.count(accepted.record_count, bytes as u64, Clock::timestamp()));
                 outcome.has_one_copy |= copies < 2;
-                let Some(postponed) = postponed else {
-                    outcome.refuse(accepted.rejected.count, || accepted.rejected.to_string());
+                // Records may only seem expired while the clock of this member is in doubt.
+                let Some(postponed) = postponed.filter(|_| accepted.rejected.untimely.latest_old.is_some()) else {
+                    let whole = outcome.on_stored(&parts, rejections, &accepted);
+                    self.app.forwarders.roster.lock().table.on_stored(&self.identity.claims.id, whole);
                     return Ok(());
                 };
                 postponed
             }
             Err(error) => error,
         };
-        match error.retry_after() {
-            Some(after) => {
-                outcome.later.extend(indexes);
-                (outcome.retry_after, outcome.reason) = (outcome.retry_after.max(after), Some(error.to_string()));
-            }
-            None if indexes.len() > 1 => return Err(send_fewer(&error.to_string())),
-            None => outcome.refuse(records.max(1), || error.to_string()),
+        match (error.retry_after(), &parts[..]) {
+            (Some(after), _) => outcome.postpone(&parts, after, error.to_string()),
+            (None, [part]) => outcome.refuse(part, error.to_string()),
+            (None, _) => return Err(send_fewer(&error.to_string())),
         }
         Ok(())
     }
 
-    /// Passes batches to the intake, and sets `decoded` to the size of their records.
+    /// Passes batches to the intake, without the `known` records.
     async fn push(
         &mut self,
         tenant: String,
         batches: Vec<Vec<u8>>,
-        decoded: Arc<AtomicU64>,
+        known: Known,
+        decoded: Arc<Mutex<Decoded>>,
     ) -> Result<Stored, IntakeError> {
+        let retention = self.app.intake.classifier(&tenant).longest();
         let mut admitted = self.app.intake.admit(Delivery { is_answered: true, ..Delivery::new(PROTOCOL, tenant) })?;
         admitted.body_bytes = batches.iter().map(Vec::len).sum();
         admitted.share.grow(2 * admitted.body_bytes).await?;
         let (stamps, decoder) = (self.identity.stamps(), self.decoder.take());
-        let decode = move |limits: &Limits, now| {
-            let _decoder = decoder;
-            let result = forwarded::decode(&batches, &stamps, limits, now);
-            let bytes = match &result {
-                Ok(accepted) => accepted.groups.iter().flat_map(|group| &group.chunks).map(Bytes::len).sum(),
+        let decode = move |limits: &Limits, now: Timestamp| {
+            let (_decoder, mut decoded) = (decoder, decoded.lock());
+            let result = forwarded::decode(&batches, &stamps, limits, now, now.saturating_sub(retention));
+            decoded.bytes = match &result {
+                Ok((accepted, _)) => accepted.groups.iter().flat_map(|group| &group.chunks).map(Bytes::len).sum(),
                 Err(BodyError::Malformed(_)) => 0,
                 Err(_) => forwarded::CHUNKS_BYTES_MAX,
             };
-            decoded.store(bytes as u64, Ordering::Relaxed);
-            result
+            let (mut accepted, rejections) = result?;
+            decoded.rejections = rejections;
+            known.remove_from(&mut accepted, limits).map(|()| accepted)
         };
         self.app.intake.store(admitted, decode).await
     }
@@ -156,38 +205,37 @@ impl Drop for Turn {
     }
 }
 
-impl Outcome {
-    fn refuse(&mut self, records: u64, reason: impl FnOnce() -> String) {
-        if records > 0 {
-            self.refused = self.refused.saturating_add(records);
-            self.reason.get_or_insert_with(reason);
-        }
-    }
-}
-
-/// Decompresses batches. Refuses those that are malformed, or for a tenant that the key does not allow.
-fn by_tenant(identity: &Identity, packed: &[Bytes]) -> (BTreeMap<String, Group>, Outcome) {
+/// Decompresses the batches that are not `stored` yet. Refuses those that are malformed, or for a tenant that the key does
+/// not allow.
+fn by_tenant(identity: &Identity, packed: &[Bytes], stored: &HashSet<u128>) -> (BTreeMap<String, Group>, Outcome) {
     let (mut groups, mut outcome) = (BTreeMap::<String, Group>::new(), Outcome::default());
     for (index, batch) in packed.iter().enumerate() {
-        let mut add = || {
-            let batch = unpack_unknown(batch).map_err(|error| (1, format!("malformed batch: {error}")))?;
-            let (sent, records) = forwarded::describe(&batch).map_err(|error| (1, error.to_string()))?;
+        let mut part = Part { index, ..Part::default() };
+        match unpack(batch, &mut part).map(|batch| (batch, identity.key.tenant_for(&part.tenant).map(str::to_owned))) {
+            Err(reason) => outcome.refuse(&part, reason),
             // The events of a forwarder describe its own mesh of one.
-            if RESERVED_TENANTS.contains(&sent) {
-                return Ok(());
+            Ok(_) if RESERVED_TENANTS.contains(&part.tenant.as_str()) => {}
+            Ok(_) if stored.contains(&part.hash) => outcome.on_repeated(&part),
+            Ok((_, None)) => {
+                outcome.refuse(&part, format!("the enrolment key does not allow the tenant {}", part.tenant))
             }
-            let foreign = || (records.max(1), format!("the enrolment key does not allow the tenant {sent:.150}"));
-            let group = groups.entry(identity.key.tenant_for(sent).ok_or_else(foreign)?.to_owned()).or_default();
-            group.records = group.records.saturating_add(records);
-            group.indexes.push(index);
-            group.batches.push(batch);
-            Ok::<_, (u64, String)>(())
-        };
-        if let Err((records, reason)) = add() {
-            outcome.refuse(records, || reason);
+            Ok((batch, Some(tenant))) => {
+                let group = groups.entry(tenant).or_default();
+                group.parts.push(part);
+                group.batches.push(batch);
+            }
         }
     }
     (groups, outcome)
+}
+
+/// Decompresses a batch, and fills in `part`.
+fn unpack(packed: &[u8], part: &mut Part) -> Result<Vec<u8>, String> {
+    let batch = unpack_unknown(packed).map_err(|error| format!("malformed batch: {error}"))?;
+    let (tenant, records) = forwarded::describe(&batch).map_err(|error| error.to_string())?;
+    (part.tenant, part.records) = (tenant.chars().take(TENANT_CHARS_MAX).collect(), records);
+    part.hash = u128::from_le_bytes(*blake3::hash(packed).as_bytes().first_chunk().expect("a hash has 32 bytes"));
+    Ok(batch)
 }
 
 fn busy() -> Refused {
@@ -209,3 +257,8 @@ const REQUEST_BYTES_MIN: u64 = 16 << 10;
 const SMALL_BYTES_MAX: usize = 64 << 10;
 /// How long a larger request waits. Forwarders wait ten seconds for the answer.
 const DECODER_WAIT: Duration = Duration::from_secs(3);
+/// Maximum stored entries, and hours, with which the resent batches of a tenant in one request are compared.
+const KNOWN_MAX: usize = 200_000;
+const KNOWN_HOURS_MAX: usize = 64;
+/// Maximum length of a quoted tenant. No valid name is as long.
+const TENANT_CHARS_MAX: usize = 200;

@@ -313,6 +313,19 @@ fn members() -> Vec<Route> {
             .about("Revokes a forwarder.")
             .with(&[text("host", "Its name or id.").required("web-1")])
             .gives(json::<Vec<hosts::Host>>()),
+        post(ON_MEMBER, hosts::DISCARD_PATH, http::hosts::discard, "discard_host_records")
+            .about("Gives up the refused and lost records of a forwarder.")
+            .with(&[text("host", "Its name or id.").required("web-1"), flag("dry_run", "Changes nothing.")])
+            .gives(json::<hosts::Host>()),
+        post(ON_MEMBER, hosts::RESEND_PATH, http::hosts::resend, "resend_host_records")
+            .about("Makes forwarders send the records that a restored mesh lacks.")
+            .with(&[
+                text("since", "Also those that they have sent in this last time, such as `6h`."),
+                flag("skip", "Does without them instead."),
+                text("backup", "Only notes that a backup of this time was restored."),
+                flag("dry_run", "Changes nothing."),
+            ])
+            .gives(json::<hosts::Resending>()),
         post(ON_MEMBER, FORGET_PATH, http::admin::forget, "forget_member")
             .about("Gives up a member whose disk is lost.")
             .with(&[text("node", "Its name or id.").required("db-1"), flag("force", "Does so even if it is live.")])

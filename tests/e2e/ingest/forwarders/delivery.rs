@@ -14,19 +14,19 @@ use super::harness::{
 };
 use crate::harness::{
     Client, FaultyDisk, LONG_TIMEOUT, Mesh, Node, Protocol, Record, SHORT_TIMEOUT, Weight, count, eventually, find_all,
-    now_nanos, records, run_logmesh,
+    now_nanos, records,
 };
 
-const APP: &str = r#"{app="shop"}"#;
+pub(super) const APP: &str = r#"{app="shop"}"#;
 
-fn push_new_records(node: &Node, count: usize) -> Vec<Record> {
+pub(super) fn push_new_records(node: &Node, count: usize) -> Vec<Record> {
     let sent = records(count);
     assert_eq!(Protocol::LokiJson.push_well(&node.client(), "shop", &sent), 1);
     sent
 }
 
 /// Returns records of 1 KiB that hardly compress.
-fn bulky(count: usize) -> Vec<Record> {
+pub(super) fn bulky(count: usize) -> Vec<Record> {
     let pad = |mut record: Record| {
         let mut noise = [0; 768];
         blake3::Hasher::new().update(record.line.as_bytes()).finalize_xof().fill(&mut noise);
@@ -36,7 +36,7 @@ fn bulky(count: usize) -> Vec<Record> {
     records(count).into_iter().map(pad).collect()
 }
 
-fn host(mesh: &Mesh, name: &str) -> Value {
+pub(super) fn host(mesh: &Mesh, name: &str) -> Value {
     let hosts = mesh.client(0).json("/logmesh/v1/hosts");
     hosts.as_array().expect("hosts are a list").iter().find(|host| host["name"] == name).cloned().unwrap_or_default()
 }
@@ -323,40 +323,6 @@ fn a_revoked_forwarder_keeps_its_records_until_it_has_a_new_key() {
     assert_eq!(count(&mesh.client(0), APP), 0);
     fs::write(mesh.directory().join("web.key"), create_key(&mesh, &json!({}))).unwrap();
     assert_arrive_once(&mesh.client(0), APP, &sent);
-}
-
-#[test]
-fn refused_records_are_counted_and_block_nothing() {
-    let _turn = Weight::Light.turn();
-    let mesh = Mesh::start_changed(1, &[("LOGMESH_RETENTION", "1d")], |_, plan| *plan = accepting(plan.clone()));
-    let web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
-    let old = Record { at: now_nanos() - 72 * 3_600_000_000_000, line: "too old for the mesh".to_owned() };
-    Protocol::LokiJson.push_well(&web.client(), "shop", &[old]);
-    assert_arrive_once(&mesh.client(0), APP, &push_new_records(&web, 50));
-    assert_eq!(wait_problem(&web, "refused 1 records for good")["refused_records"], 1);
-    wait_confirmed(&web);
-}
-
-#[test]
-fn records_that_expire_unsent_are_counted() {
-    let _turn = Weight::Light.turn();
-    let mut mesh = members(1);
-    let plan = forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({})));
-    let mut web = start_forwarder(plan);
-    mesh.nodes[0].kill9();
-    let old = Record { at: now_nanos() - 72 * 3_600_000_000_000, line: "old".to_owned() };
-    Protocol::LokiJson.push_well(&web.client(), "shop", &[old]);
-    for command in [["set", "mesh.retention", "1d"].as_slice(), &["retention", "apply"]] {
-        let (status, _, error) = run_logmesh(&[command, &["--yes", "--node", &url_of(&web.plan)]].concat());
-        assert!(status.success(), "{error}");
-    }
-    wait_problem(&web, "removed 1 batches");
-    web.kill9();
-    web.restart();
-    mesh.nodes[0].restart();
-    eventually(SHORT_TIMEOUT, "members hear of it", || {
-        host(&mesh, "web")["notes"].to_string().contains("lost").then_some(())
-    });
 }
 
 #[test]

@@ -13,7 +13,8 @@ fn an_answer_names_the_forwarders_that_are_late_for_it() {
     let (admin, other) = (mesh.client(0), mesh.client(1));
     assert_eq!(ask(&other, ALL, now(), "").header(HEADER), None);
     let key = create_key(&admin, &json!({ "labels": { "team": "shop" } }));
-    let [web, db, done] = ["web", "db", "done"].map(|host| Imitation::enrol(&admin, &key, host));
+    let [web, db] = ["web", "db"].map(|host| Imitation::enrol(&admin, &key, host));
+    let done = Imitation::enrol(&admin, &create_key(&admin, &json!({ "forget_after_seconds": 600 })), "done");
     let bank = Imitation::enrol(&admin, &create_key(&admin, &json!({ "tenants": ["bank"] })), "vault");
     let answer = accepted(&web.send(&[batch("default", &[("app", "a")], &["one"])]));
     assert_eq!((answer.receipt, count(&other, ALL)), (None, 1));
@@ -123,14 +124,15 @@ fn with_one_member_in_reach_a_receipt_waits_for_the_second_copy() {
 }
 
 #[test]
-fn an_alert_reports_a_silent_forwarder_but_no_short_lived_or_stopped_one() {
+fn an_alert_reports_a_silent_forwarder_but_no_short_lived_one() {
     let _turn = Weight::Light.turn();
     let (mesh, webhook) =
         (members(1, &[("LOGMESH_ALERTS_WATCH_AFTER", "5s"), ("LOGMESH_COPIES", "1")]), Webhook::start());
     let admin = mesh.client(0);
     succeed(&admin, &["alerts", "receiver", "add", "hook", "--webhook", &webhook.url()]);
     let key = create_key(&admin, &json!({ "takes_over": true }));
-    let [web, done] = ["web", "done"].map(|host| Imitation::enrol(&admin, &key, host));
+    let web = Imitation::enrol(&admin, &key, "web");
+    let done = Imitation::enrol(&admin, &create_key(&admin, &json!({ "forget_after_seconds": 600 })), "done");
     Imitation::enrol(&admin, &create_key(&admin, &json!({ "forget_after_seconds": 2 })), "spot");
     done.report(&Report { has_stopped: true, ..caught_up() });
     let alerts =

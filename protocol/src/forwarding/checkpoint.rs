@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use logmesh_protocol::segment::SegmentId;
-use logmesh_protocol::seq_set::SeqSet;
+use crate::segment::SegmentId;
+use crate::seq_set::SeqSet;
 
 /// Batches by their segment.
-pub(crate) type Batches = BTreeMap<SegmentId, SeqSet>;
+pub type Batches = BTreeMap<SegmentId, SeqSet>;
 
 /// Follows outstanding batches over time. `T` names a moment.
 #[derive(Debug)]
-pub(crate) struct Checkpoint<T> {
+pub struct Checkpoint<T> {
     /// A moment, and the batches that were outstanding then.
     awaited: Option<(T, Batches)>,
     reached: Option<T>,
@@ -24,7 +24,7 @@ impl<T> Default for Checkpoint<T> {
 
 impl<T: Copy + Ord> Checkpoint<T> {
     /// Takes the batches that are outstanding at or after the moment `now`. Returns the latest moment that is reached.
-    pub(crate) fn advance(&mut self, now: T, outstanding: Batches) -> Option<T> {
+    pub fn advance(&mut self, now: T, outstanding: Batches) -> Option<T> {
         let is_done = |(segment, seqs): (&SegmentId, &SeqSet)| {
             outstanding.get(segment).is_none_or(|left| left.intersection(seqs).is_empty())
         };

@@ -1,0 +1,110 @@
+//! The receipts of a member: its promises for batches that have no second copy yet. A receipt outlives a restart and an
+//! absence of its member, because queries cope only with a limited number of records that were sent to two members.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::checkpoint::Checkpoint;
+use super::message::{Claim, Fate};
+use crate::id::NodeId;
+use crate::replica::Replica;
+use crate::time::Instant;
+
+/// Issues the receipts of a member, and judges those of all members.
+#[derive(Debug, Default)]
+pub struct Receipts {
+    present: Fate,
+    earlier: Vec<Fate>,
+    checkpoint: Checkpoint<u64>,
+    /// The lists of other members, and when they were asked for them.
+    others: BTreeMap<NodeId, (Instant, Vec<Fate>)>,
+    /// Since when this member counts the records that it has asked for again, and their number.
+    repeats: (Instant, u64),
+}
+
+impl Receipts {
+    /// Begins a run. `saved` is the last saved result of [`Receipts::list`].
+    pub fn new(run: String, mut saved: Vec<Fate>) -> Self {
+        saved.retain(|fate| fate.valid > 0);
+        saved.truncate(RUNS_MAX);
+        Self { present: Fate { run, ..Fate::default() }, earlier: saved, ..Self::default() }
+    }
+
+    /// Returns a receipt for all that this member has stored so far.
+    pub fn issue(&mut self) -> u64 {
+        self.present.valid += 1;
+        self.present.valid
+    }
+
+    /// Settles the receipts whose batches have their second copy. Returns the latest such receipt of this run.
+    pub fn settle(&mut self, replica: &Replica) -> u64 {
+        if self.present.settled < self.present.valid {
+            let uncopied = if planted!(SettledWithOneCopy) { BTreeMap::new() } else { replica.uncopied() };
+            self.present.settled = self.checkpoint.advance(self.present.valid, uncopied).unwrap_or(0);
+        }
+        for fate in self.earlier.iter_mut().filter(|fate| fate.settled < fate.valid) {
+            if replica.has_damaged_earlier_journals() {
+                fate.valid = fate.settled;
+            } else if replica.has_copied_earlier_journals() {
+                fate.settled = fate.valid;
+            }
+        }
+        self.present.settled
+    }
+
+    /// Returns the receipts of this member, for its disk and for other members.
+    pub fn list(&self) -> Vec<Fate> {
+        [&self.present].into_iter().chain(&self.earlier).filter(|fate| fate.valid > 0).cloned().collect()
+    }
+
+    /// Takes the list of another member, which was requested at `asked`.
+    pub fn learn(&mut self, member: NodeId, asked: Instant, list: Vec<Fate>) {
+        self.others.retain(|_, (at, _)| asked.since(*at) < LIST_KEPT_FOR);
+        self.others.insert(member, (asked, list));
+    }
+
+    /// Answers the claims of a report. Leaves out those that must wait for a member that is away.
+    pub fn judge(&mut self, replica: &Replica, now: Instant, claims: &[Claim]) -> Vec<Fate> {
+        claims.iter().take(CLAIMS_MAX).filter_map(|claim| self.fate(replica, now, claim)).collect()
+    }
+
+    fn fate(&mut self, replica: &Replica, now: Instant, claim: &Claim) -> Option<Fate> {
+        let find = |list: &[Fate]| {
+            let found = list.iter().find(|fate| fate.run == claim.run).cloned();
+            found.unwrap_or_else(|| Fate { run: claim.run.clone(), ..Fate::default() })
+        };
+        if claim.member == replica.id() {
+            return Some(find(&self.list()));
+        }
+        let heard = self.others.get(&claim.member);
+        let fate = find(heard.map_or(&[], |(_, list)| list));
+        let is_current = heard.is_some_and(|(at, _)| now.since(*at) < Duration::from_millis(claim.age_millis));
+        if !replica.members_table().is_member(claim.member) || (is_current && fate.settled == fate.valid) {
+            return Some(Fate { valid: fate.settled, ..fate });
+        }
+        if replica.is_live(claim.member) {
+            return Some(Fate { valid: if is_current { fate.valid } else { u64::MAX }, ..fate });
+        }
+        self.may_repeat(now, claim.records).then_some(Fate { valid: fate.settled, ..fate })
+    }
+
+    /// Counts records that a member which is away has already, unless they are too many.
+    fn may_repeat(&mut self, now: Instant, records: u64) -> bool {
+        if now.since(self.repeats.0) > REPEATS_PERIOD {
+            self.repeats = (now, 0);
+        }
+        let fits = records <= REPEATS_MAX - self.repeats.1;
+        self.repeats.1 += if fits { records } else { 0 };
+        fits
+    }
+}
+
+/// Maximum claims of a report. Further ones follow when these have ended.
+pub(super) const CLAIMS_MAX: usize = 3;
+/// Maximum earlier runs whose receipts stay valid.
+const RUNS_MAX: usize = 16;
+/// Maximum records that a member asks for again in [`REPEATS_PERIOD`]. A query subtracts ten times as many.
+const REPEATS_MAX: u64 = 10_000;
+const REPEATS_PERIOD: Duration = Duration::from_hours(7 * 24);
+/// How long the list of a member that does not answer is kept.
+const LIST_KEPT_FOR: Duration = Duration::from_hours(48);

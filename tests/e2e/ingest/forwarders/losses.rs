@@ -1,0 +1,203 @@
+//! No refusal, retention, restore or failover loses a record silently, or stores it twice.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::delivery::{APP, bulky, host, push_new_records};
+use super::harness::{
+    LossyProxy, accepting, assert_arrive_once, create_key, forwarder_plan, members, start_forwarder, wait_confirmed,
+    wait_delivery, wait_problem,
+};
+use super::problems::{restart_ahead, wait_arrival, wait_reported, wait_state};
+use crate::harness::{
+    Client, Mesh, NodePlan, Protocol, Record, SHORT_TIMEOUT, Weight, count, eventually, now_nanos, records,
+};
+use crate::versions::upgrade::release_binary;
+
+const MINUTE: u64 = 60_000_000_000;
+const DAY: u64 = 24 * 60 * MINUTE;
+
+/// Returns the number of stored records, in which one that was sent twice counts twice.
+fn stored(client: &Client) -> u64 {
+    let [start, end] = [now_nanos() - 100 * DAY, now_nanos() + DAY].map(|time| time.to_string());
+    let reply = client.get_with("/loki/api/v1/index/stats", &[("query", APP), ("start", &start), ("end", &end)]);
+    reply.expect("it answers").json()["entries"].as_u64().expect("it has a count")
+}
+
+fn wait_stored(client: &Client, wanted: u64) {
+    assert_eq!(eventually(SHORT_TIMEOUT, "records arrive", || Some(stored(client)).filter(|it| *it >= wanted)), wanted);
+}
+
+/// Returns the number of records that a member has taken since its start.
+fn taken(client: &Client) -> u64 {
+    client.metric("logmesh_records_total").unwrap_or(0.0) as u64
+}
+
+fn set_limit(mesh: &Mesh, name: &str, value: &str) {
+    let reply =
+        mesh.client(0).post(&format!("/logmesh/v1/limits?tenant=default&name=limits.{name}&value={value}"), &[], b"");
+    assert_eq!(reply.expect("it answers").status / 100, 2);
+}
+
+#[test]
+fn refused_records_wait_block_no_others_and_arrive_once() {
+    let (_turn, mesh) = (Weight::Light.turn(), members(1));
+    set_limit(&mesh, "label_names_max", "1");
+    let mut web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
+    restart_ahead(&mut web, 15 * 60);
+    let mut sent = records(100);
+    sent.iter_mut().step_by(2).for_each(|record| record.at += 15 * MINUTE);
+    Protocol::LokiJson.push_well(&web.client(), "shop", &sent);
+    wait_reported(&mesh, "web", "limits.future_max");
+    wait_reported(&mesh, "web", "ahead of its member's");
+    wait_arrival(&mesh, "late");
+    web.kill9();
+    web.restart();
+    let reply = web.client().post("/logmesh/v1/lines?app=shop&zone=a&copies=2&strict=true", &[], b"line").unwrap();
+    assert_eq!((reply.status, taken(&mesh.client(0))), (204, 51), "{}", reply.text());
+
+    set_limit(&mesh, "future_max", "1h");
+    assert_eq!((&wait_confirmed(&web)["problems"], taken(&mesh.client(0))), (&json!([]), 101));
+    wait_state(&mesh, "web", "live");
+}
+
+#[test]
+fn the_records_of_a_foreign_tenant_stay_until_an_operator_gives_them_up() {
+    let (_turn, mesh) = (Weight::Light.turn(), members(1));
+    let mut web = NodePlan::new(mesh.directory(), "web").start();
+    web.wait_ready();
+    let lines = String::from_iter(bulky(1_500).into_iter().map(|record| record.line + "\n"));
+    let reply = web.client().post("/logmesh/v1/lines?app=shop", &[("x-scope-orgid", "bank")], lines.as_bytes());
+    assert!(reply.unwrap().status == 204 && web.terminate().success());
+    let plan = forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({})));
+    web = start_forwarder(plan.set("LOGMESH_FORWARD_DISK_MAX", "1MiB"));
+    wait_problem(&web, "tenant bank");
+    assert_arrive_once(&mesh.client(0), APP, &push_new_records(&web, 10));
+    web.terminate();
+    let mut member = accepting(mesh.plan("web")).start();
+    assert!(!member.wait_exit(SHORT_TIMEOUT).success() && member.log().contains("have not confirmed"));
+
+    web.restart();
+    wait_reported(&mesh, "web", "tenant bank");
+    assert!(mesh.client(0).try_run(&["hosts", "discard", "web"]).unwrap_err().contains("--yes"));
+    mesh.client(0).run(&["hosts", "discard", "web", "--yes"]);
+    wait_confirmed(&web);
+    web.terminate();
+    member.restart();
+    eventually(SHORT_TIMEOUT, "the forwarder is not missed", || {
+        mesh.client(0).json("/logmesh/v1/status")["forwarders"].is_null().then_some(())
+    });
+}
+
+#[test]
+fn the_retention_of_the_mesh_governs_unsent_records_and_the_own_one_confirmed_copies() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start_changed(1, &[("LOGMESH_RETENTION", "90d")], |_, plan| *plan = accepting(plan.clone()));
+    let plan = forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({})));
+    mesh.nodes[0].kill9();
+    let mut web = plan.start();
+    web.wait_ready();
+    let old = |days: u64| Record { at: now_nanos() - days * DAY, line: format!("{days} days old") };
+    Protocol::LokiJson.push_well(&web.client(), "shop", &[95, 60, 3].map(old));
+    web.client().run(&["set", "mesh.retention", "1d", "--yes"]);
+    web.client().run(&["retention", "apply", "--yes"]);
+    web.kill9();
+    web.restart();
+    mesh.nodes[0].restart();
+    wait_confirmed(&web);
+    Protocol::LokiJson.push_well(&web.client(), "shop", &[old(80)]);
+    wait_stored(&mesh.client(0), 3);
+    eventually(SHORT_TIMEOUT, "its copies expire", || (stored(&web.client()) == 0).then_some(()));
+    assert_eq!((&wait_confirmed(&web)["problems"], &host(&mesh, "web")["notes"]), (&json!([]), &json!([])));
+}
+
+#[test]
+fn after_a_restore_forwarders_send_what_the_backup_lacks_once_an_operator_agrees() {
+    let (_turn, mut mesh) = (Weight::Light.turn(), members(1));
+    let web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
+    let (mut sent, backup) = (push_new_records(&web, 300), mesh.directory().join("backup").display().to_string());
+    wait_confirmed(&web);
+    mesh.client(0).run(&["backup", "--to", &backup]);
+    sent.extend(push_new_records(&web, 200));
+    wait_confirmed(&web);
+    let restore = |mesh: &Mesh| mesh.client(0).run_with_streams(&["restore", "--from", &backup]).2;
+    assert!(!restore(&mesh).contains("hosts resend"), "this mesh has lost nothing");
+
+    mesh.nodes[0].kill9();
+    fs::remove_dir_all(&mesh.nodes[0].plan.data).unwrap();
+    mesh.nodes[0].restart();
+    let warnings = restore(&mesh);
+    assert!(warnings.contains("erasures and revocations") && warnings.contains("hosts resend"), "{warnings}");
+    sent.extend(push_new_records(&web, 10));
+    wait_stored(&mesh.client(0), 310);
+    assert!(wait_arrival(&mesh, "late").contains("hosts resend"));
+    mesh.client(0).run(&["hosts", "resend", "--yes"]);
+    wait_arrival(&mesh, "recent complete");
+    assert_eq!((count(&mesh.client(0), APP), taken(&mesh.client(0))), (510, 210));
+    assert_arrive_once(&mesh.client(0), APP, &sent);
+}
+
+#[test]
+fn many_records_on_one_member_are_not_sent_again_after_a_failover() {
+    let (_turn, mut mesh) = (Weight::Light.turn(), members(2));
+    let mut web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
+    mesh.nodes[1].kill9();
+    push_new_records(&web, 11_000);
+    wait_delivery(&web, "one member has them", |it| it["unsent_batches"] == 0 && it["is_outdated"] == false);
+    mesh.nodes[0].kill9();
+    web.kill9();
+    mesh.nodes[1].restart();
+    web.restart();
+    push_new_records(&web, 10);
+    wait_delivery(&web, "the other has the new ones", |it| it["unsent_batches"] == 0 && it["is_outdated"] == false);
+    mesh.nodes[0].restart();
+    wait_confirmed(&web);
+    assert_eq!([taken(&mesh.client(0)), taken(&mesh.client(1)), count(&mesh.client(1), APP)], [0, 10, 11_010]);
+}
+
+#[test]
+fn a_kill_and_a_new_redaction_repeat_no_line() {
+    let (_turn, mesh) = (Weight::Light.turn(), members(1));
+    let (member, proxy) = (mesh.client(0), LossyProxy::start(mesh.nodes[0].plan.http, 0));
+    let plan = forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({})));
+    let mut web = start_forwarder(plan.set("LOGMESH_FORWARD_TO", &proxy.url).set("LOGMESH_FORWARD_DISCOVER", "false"));
+    push_new_records(&web, 20);
+    wait_confirmed(&web);
+    proxy.lose_one_in(2);
+    (0..2).for_each(|_| _ = push_new_records(&web, 10));
+    eventually(SHORT_TIMEOUT, "they arrive", || (count(&member, APP) == 40).then_some(()));
+    web.kill9();
+    assert_eq!(
+        member.post("/logmesh/v1/rules?name=e&action=redact&regex=[0-4]&replacement=x", &[], b"").unwrap().status,
+        204
+    );
+    proxy.lose_one_in(0);
+    web.restart();
+    wait_confirmed(&web);
+    assert_eq!([count(&member, APP), taken(&member)], [40, 40]);
+}
+
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
+fn forwarders_and_members_work_with_those_of_release_be52001() {
+    let (old, _turn) = (release_binary("be52001"), Weight::Light.turn());
+    for is_member_old in [false, true] {
+        let with_release = |plan: NodePlan, is_old: bool| NodePlan { binary: is_old.then(|| old.clone()), ..plan };
+        let mesh = Mesh::start_changed(2, &[], |_, plan| *plan = with_release(accepting(plan.clone()), is_member_old));
+        let plan = forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))).set("LOGMESH_LIMITS_FUTURE_MAX", "1h");
+        let mut web = start_forwarder(with_release(plan, !is_member_old));
+        assert_arrive_once(&mesh.client(0), APP, &push_new_records(&web, 50));
+        Protocol::LokiJson.push_well(
+            &web.client(),
+            "shop",
+            &[Record { at: now_nanos() + 15 * MINUTE, line: "early".to_owned() }],
+        );
+        wait_problem(&web, "limits.future_max");
+        web.terminate();
+        web = start_forwarder(with_release(web.plan.clone(), false));
+        set_limit(&mesh, "future_max", "1h");
+        wait_confirmed(&web);
+        wait_stored(&mesh.client(0), 51);
+    }
+}
