@@ -17,7 +17,6 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::{MissingInArchive, Remainder, ScanOrder};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::TimeRange;
-use logmesh_runtime::clock::Clock;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::inventory::WindowObjects;
@@ -109,15 +108,11 @@ impl Coordinator {
 
     /// Waits a little until this node has caught up with the archive, and otherwise returns why the answer is incomplete. Call it
     /// before the scans, which must apply the archive's deletions.
-    ///
-    /// A failing archive does not count for the last hour, so that alerts keep working after a start during an outage.
-    pub(super) async fn await_archive(&self, range: TimeRange) -> Option<MissingInArchive> {
+    pub(super) async fn await_archive(&self) -> Option<MissingInArchive> {
         let (archive, began) = (self.local.archive.as_ref()?, Instant::now());
-        let is_recent = Window::of(range.start) >= Window::of(Clock::timestamp().saturating_sub(Window::LENGTH));
         while self.mesh.ask(|replica, _| replica.is_behind_archive()).await? {
             let obstacle = archive.obstacle.lock().clone();
             let why = match obstacle {
-                Some(obstacle) if obstacle.is_failure && is_recent => return None,
                 Some(obstacle) => obstacle.why,
                 None if began.elapsed() > CATCH_UP_WAIT => "query again in a moment".to_owned(),
                 None => {

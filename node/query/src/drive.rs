@@ -41,7 +41,7 @@ impl Coordinator {
             let results = Box::pin(steps.scan_only(only)).await?;
             return Ok(ScanResults { reading: scope.reading.clone(), admitted: Some(admitted), ..results });
         }
-        let behind = self.await_archive(work.range()).await;
+        let behind = self.await_archive().await;
         let locked_out = self.locked_out().await?;
         let ((mut query, mut step), mut settling) = (self.begin(scope, &work).await?, Settling::new());
         let (mut results, mut last_orders) = (ScanResults::default(), BTreeMap::new());

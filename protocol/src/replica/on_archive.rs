@@ -308,10 +308,15 @@ impl Replica {
             segment.archived.verified = read.map(|read| (read.clone(), now)).or(segment.archived.verified.take());
             may_offload |= read.is_some();
         }
-        if may_offload && !planted!(RegisterSkipped) {
+        // Late batches that the register does not count would make up for those of a lost object.
+        let is_late = keep.registered.batches > 0 && has_advanced;
+        if (may_offload || is_late) && !planted!(RegisterSkipped) {
             // An entry with a date in the future would outlast the expiry of its objects.
             let entry = Registered::new(listed.values().map(SeqSet::len).sum(), self.context.certain());
             self.context.classes.archive.register.raise(keep.hour, entry);
+            if is_late {
+                self.publish_register();
+            }
         } else if !has_advanced {
             self.postpone(keep.hour, FUTILE_PAUSE);
         }

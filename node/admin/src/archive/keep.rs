@@ -55,6 +55,10 @@ impl Keeper {
             objects.store(object).await?;
             add_batches(&mut verified, &footer);
             self.damaged.remove(&name);
+            if keep.registered.batches > 0 {
+                // The register must also count what other nodes have uploaded meanwhile.
+                listing = list(objects, &archive.catalog, keep).await?;
+            }
             listing.retain(|(other, _)| *other != name);
             listing.push((name, Some(footer)));
             archive.losses.note(keep.hour, is_short(&self.listed(&listing)));

@@ -58,6 +58,8 @@ fn a_mesh_that_was_rolled_back_gets_the_term_the_hours_and_the_erasures_of_the_a
     mesh.wait_met();
     mesh.wait_converged(LONG_TIMEOUT);
     assert!(!count(&mesh.client(0)).1, "the nodes cannot know what the archive has");
+    let recent = mesh.client(0).get_with("/loki/api/v1/query_range", &[("query", "{app=`a`}"), ("since", "1m")]);
+    assert!(!recent.unwrap().is_complete(), "it may have records and deletions of the present hour");
     assert!(mesh.client(0).try_run("status --check").unwrap_err().contains("does not know yet which hours"));
     fs::rename(&away, &archive).unwrap();
     for client in [mesh.client(0), mesh.client(1)] {
@@ -206,6 +208,21 @@ fn a_preview_tells_of_records_that_only_the_archive_has() {
     assert_eq!(count(&client), (0, true));
     let preview = client.try_run("retention set default --archive 7d --dry-run").unwrap();
     assert!(preview.contains("the archive has records of this time (1 of its hours)"), "{preview}");
+}
+
+#[test]
+fn the_register_counts_late_records_while_they_are_still_on_the_node() {
+    let (_turn, directory) = (Weight::Light.turn(), TempDir::new().unwrap());
+    let mesh = start(1, directory.path());
+    let client = mesh.client(0);
+    client.try_run("retention set default --archive 1y").unwrap();
+    push_old_lines(&client, 100, "old", 100);
+    wait_offloaded(&client, 1);
+    // A segment that still grows is uploaded, but not dropped. Uncounted, it would hide the loss of the first object.
+    wait_state(directory.path(), |state| {
+        push_old_lines(&client, 100, "late", 1);
+        logmesh_protocol::archive::registered(&state.policies).iter().any(|(_, batches)| *batches > 1)
+    });
 }
 
 /// Starts a mesh, and lets `save` copy its state. Then the mesh lengthens its term, archives 50 more lines, erases 5 of the 15
