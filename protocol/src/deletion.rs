@@ -35,7 +35,7 @@ pub struct Deletion {
     pub start: Timestamp,
     /// The last covered timestamp; never after `created`.
     pub end: Timestamp,
-    /// When the deletion was requested, by the clock of the node that received the request.
+    /// When the deletion was requested, by the clock of the node that received the request. It is `end` if that is later.
     pub created: Timestamp,
     /// The node that received the request. All zeros in an erasure.
     pub node: NodeId,

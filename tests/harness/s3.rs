@@ -87,6 +87,11 @@ impl S3 {
         self.proxy.change_rules(|rules| rules.classes.extend(keys.into_iter().map(|key| (key, class))));
     }
 
+    /// Lets the bucket report a rule for replication, with a header of Google Cloud Storage.
+    pub fn hide_copies(&self) {
+        self.proxy.change_rules(|rules| rules.hides_copies = true);
+    }
+
     /// Turns on Object Lock.
     pub fn lock(&self, lock: Lock) {
         self.proxy.change_rules(|rules| rules.lock = Some(lock));

@@ -185,6 +185,6 @@ const QUERY: Layers = &[
     ("service", "horizon service passes repeated slices"),
     (
         "queries",
-        "evaluate fitting overview counts largest line grafana costs matching words drift export join experiment quality",
+        "evaluate fitting overview ahead counts largest line grafana costs matching words drift export join experiment quality",
     ),
 ];

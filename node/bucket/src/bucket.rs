@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::directory::Directory;
 use crate::draft::{Content, Draft};
 use crate::location::{Between, is_name};
-use crate::s3::{OldVersions, S3};
+use crate::s3::{OldVersions, S3, UnlistedCopy};
 use crate::{Access, BucketError, Counts, Location};
 
 /// An open location. Clones share connections and counts. All operations need a tokio runtime with timers.
@@ -224,6 +224,12 @@ impl Bucket {
         s3.old_versions(self.patience, checked_prefix(prefix)?)
             .await
             .map_err(self.failed("list the versions in", prefix))
+    }
+
+    /// Returns the signs that the storage keeps deleted objects where no listing shows them.
+    pub async fn unlisted_copies(&self) -> Vec<UnlistedCopy> {
+        let Backend::S3(s3) = &self.backend else { return Vec::new() };
+        s3.unlisted_copies(self.patience).await
     }
 
     /// Deletes an object. An object that does not exist is no error.

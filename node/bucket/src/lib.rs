@@ -20,4 +20,4 @@ pub use draft::Draft;
 pub use error::BucketError;
 pub use keys::Keys;
 pub use location::Location;
-pub use s3::OldVersions;
+pub use s3::{OldVersions, UnlistedCopy};

@@ -33,7 +33,7 @@ use tokio::time::Instant;
 use self::address::Address;
 pub(crate) use self::credentials::ROLE_VARIABLES;
 use self::transport::{StorageClasses, Transport};
-pub use self::versions::OldVersions;
+pub use self::versions::{OldVersions, UnlistedCopy};
 use crate::location::Between;
 use crate::{Access, BucketError, Counts, LISTED_MAX, Listed, OBJECT_BYTES_MAX, Patience};
 

@@ -127,6 +127,10 @@ impl Delete {
     fn delete(&self, node: &Node<'_>, logql: &str) -> Result<Exit, Failure> {
         let mut range = self.period.range(now());
         range.start = range.start.max(Timestamp::default());
+        if (range.start..range.end).contains(&now()) {
+            warn("the deletion of a query ends now; entries that are dated later stay, unless you use --text");
+            range.end = now();
+        }
         let [start, end] = [range.start, range.end].map(seconds);
         // Without `secret`, an older node would copy a text to its audit trail.
         let last = if self.text.is_some() { ("secret", "true") } else { ("end", end.as_str()) };

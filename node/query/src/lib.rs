@@ -7,6 +7,7 @@ pub mod locked_out;
 pub mod saved_fields;
 
 mod admit;
+mod ahead;
 mod archived;
 mod cache;
 mod compared;

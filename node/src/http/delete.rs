@@ -69,11 +69,14 @@ pub(super) async fn cancel(State(app): State<SharedApp>, request: Request) -> Re
 }
 
 /// Returns the deletion that a request asks for, and its plain query.
-fn read_deletion(app: &App, caller: &Caller, params: &Params) -> Result<(Deletion, LogExpr), Refused> {
-    let (tenant, text, created) = (caller.writable_tenant()?, params.first("text"), Clock::timestamp());
+async fn read_deletion(app: &App, caller: &Caller, params: &Params) -> Result<(Deletion, LogExpr), Refused> {
+    let (tenant, text, mut created) = (caller.writable_tenant()?, params.first("text"), Clock::timestamp());
     let (query, log) = text.map_or_else(|| read_selection(params), |text| read_text(caller, params, text))?;
     if text.is_none() {
         params.required("start")?;
+    } else {
+        // All releases ignore a request that ends after its creation.
+        created = app.queries.last_time_of_text(&caller.scope()?, in_whole_entry(log.clone()), created).await;
     }
     let start = time(params, "start")?.unwrap_or_default();
     // Records that are newer than the request must not be deleted.
@@ -101,6 +104,13 @@ fn read_text(caller: &Caller, params: &Params, text: &str) -> Result<(String, Lo
     }
     let filter = LineFilter { op: LineOp::Contains, alternatives: vec![LinePattern::Text(text.to_owned())] };
     Ok((Texts::conceal(text).map_err(bad)?, LogExpr { stages: vec![Stage::LineFilter(filter)], ..all_streams() }))
+}
+
+/// Returns a query whose line filters also see labels and metadata.
+fn in_whole_entry(mut log: LogExpr) -> LogExpr {
+    let template = "{{ __line__ }}{{ range $name, $value := . }} {{ $name }} {{ $value }}{{ end }}";
+    log.stages.insert(0, Stage::LineFormat(template.to_owned()));
+    log
 }
 
 /// Returns the stored form of the parameter `query`, and the plain query.
@@ -140,7 +150,7 @@ async fn find(app: &App, tenant: String, id: DeletionId) -> Result<RequestStatus
 impl App {
     /// Returns the deletion that a request asks for, if the mesh can take it.
     async fn admit(&self, caller: &Caller, params: &Params) -> Result<Deletion, Refused> {
-        let (deletion, _) = read_deletion(self, caller, params)?;
+        let (deletion, _) = read_deletion(self, caller, params).await?;
         if deletion.is_secret() {
             self.check_erasable().await?;
         }

@@ -8,6 +8,7 @@ pub(super) struct Rules {
     /// The objects that a lifecycle rule has moved, by their keys.
     pub(super) classes: BTreeMap<String, Class>,
     pub(super) lock: Option<Lock>,
+    pub(super) hides_copies: bool,
 }
 
 /// A storage class with its name.
@@ -58,7 +59,11 @@ impl Rules {
 
     /// Returns the head and the body of the server's answer as the bucket would send them.
     pub(super) fn amend(&self, method: &str, target: &str, head: String, body: Vec<u8>) -> (String, Vec<u8>) {
-        if method == "DELETE" && self.lock == Some(Lock::Marks) {
+        if self.hides_copies && target.contains("?replication") {
+            let body = "<ReplicationConfiguration><Rule><Destination></Destination></Rule></ReplicationConfiguration>";
+            let head = "HTTP/1.1 200 OK\r\nconnection: close\r\nx-guploader-uploadid: 1";
+            return (format!("{head}\r\ncontent-length: {}\r\n\r\n", body.len()), body.into());
+        } else if method == "DELETE" && self.lock == Some(Lock::Marks) {
             return (head.replacen("\r\n", "\r\nx-amz-delete-marker: true\r\n", 1), body);
         } else if self.classes.is_empty() || !target.contains("list-type=2") {
             return (head, body);

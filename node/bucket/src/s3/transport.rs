@@ -5,6 +5,7 @@ use std::error::Error;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -30,6 +31,7 @@ pub(super) struct Transport {
     client: Client,
     counts: Arc<Mutex<Counts>>,
     is_for_role: bool,
+    is_google: Arc<AtomicBool>,
 }
 
 /// The storage class of each object on a page of a listing, unless it is `STANDARD`. object_store drops them, but passes on the
@@ -99,11 +101,22 @@ impl Transport {
         counts: Arc<Mutex<Counts>>,
     ) -> Result<Self, BucketError> {
         let client = client(address.url.starts_with("https:"), ca_file, !address.is_local)?;
-        Ok(Self { client, counts, is_for_role: false })
+        let is_google = Arc::new(AtomicBool::new(address.url.contains(".googleapis.com")));
+        Ok(Self { client, counts, is_for_role: false, is_google })
     }
 
     pub(super) fn for_role(uses_proxy: bool) -> Result<Self, BucketError> {
-        Ok(Self { client: client(true, None, uses_proxy)?, counts: Arc::default(), is_for_role: true })
+        Ok(Self {
+            client: client(true, None, uses_proxy)?,
+            counts: Arc::default(),
+            is_for_role: true,
+            is_google: Arc::default(),
+        })
+    }
+
+    /// Tells whether the address or an answer shows Google Cloud Storage.
+    pub(super) fn is_google(&self) -> bool {
+        self.is_google.load(Ordering::Relaxed)
     }
 
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, BucketError> {
@@ -123,6 +136,10 @@ impl Transport {
         };
         let request = self.client.request(head.method, head.uri.to_string()).headers(head.headers).body(body);
         let response = request.send().await.map_err(explain)?;
+        if response.headers().keys().any(|name| name == "x-guploader-uploadid" || name.as_str().starts_with("x-goog-"))
+        {
+            self.is_google.store(true, Ordering::Relaxed);
+        }
         if !response.status().is_success() {
             return Err(self.refusal(response, is_listing).await);
         }

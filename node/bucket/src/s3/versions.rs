@@ -1,5 +1,7 @@
 //! Lists the old versions that a bucket keeps of replaced and deleted objects. object_store has no such request.
 
+use std::time::Duration;
+
 use http_body_util::{BodyExt, Limited};
 use object_store::aws::AwsAuthorizer;
 use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
@@ -17,7 +19,23 @@ pub struct OldVersions {
     pub is_cut: bool,
 }
 
+/// A copy of deleted objects that the S3 API cannot list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnlistedCopy {
+    /// The soft delete of Google Cloud Storage, which is on by default. Only Google's own API shows the setting.
+    SoftDeleted,
+    /// Another bucket, to which a rule copies objects.
+    Replicated,
+}
+
 impl S3 {
+    pub(crate) async fn unlisted_copies(&self, patience: Patience) -> Vec<UnlistedCopy> {
+        // Many servers refuse this request, and keys may lack the right.
+        let rules = self.ask(Patience { retry_for: Duration::ZERO, ..patience }, &[("replication", "")]).await;
+        let replicated = rules.is_ok_and(|xml| xml.contains("<Destination>")).then_some(UnlistedCopy::Replicated);
+        self.transport.is_google().then_some(UnlistedCopy::SoftDeleted).into_iter().chain(replicated).collect()
+    }
+
     pub(crate) async fn old_versions(&self, patience: Patience, prefix: &str) -> Result<OldVersions, BucketError> {
         // A bucket that never had versions needs no listing. Keys may lack the right to ask.
         let versioning = self.ask(patience, &[("versioning", "")]).await;

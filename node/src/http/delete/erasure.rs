@@ -10,7 +10,7 @@ use logmesh_access::Right;
 use logmesh_api::deletions::{
     EXAMPLES_MAX, ErasureStage, ErasureStatus, NodeRemains, Preview, RemainsReason, RequestProgress, count_query,
 };
-use logmesh_logql::{Encoding, Expr, LogExpr, QueryParams, QueryResult, Stage, parse, write_streams};
+use logmesh_logql::{Encoding, Expr, LogExpr, QueryParams, QueryResult, parse, write_streams};
 use logmesh_protocol::deletion::{Deletion, DeletionId};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{ErasureError, Remains, Replica, RequestStage, RequestStatus};
@@ -19,7 +19,7 @@ use logmesh_query::{Scope, Texts};
 use logmesh_runtime::clock::rfc3339;
 use logmesh_runtime::facts::erases_texts;
 
-use super::{Request, find, read, read_deletion, show, stopping, untouched};
+use super::{Request, find, in_whole_entry, read, read_deletion, show, stopping, untouched};
 use crate::app::{App, SharedApp};
 use crate::http::caller::Caller;
 use crate::http::params::Params;
@@ -103,7 +103,7 @@ pub(in crate::http) async fn status(
 /// the trail gets their times.
 pub(in crate::http) async fn preview(State(app): State<SharedApp>, request: Request) -> Result<Json<Preview>, Refused> {
     let (caller, params) = read(request).await?;
-    let (deletion, log) = read_deletion(&app, &caller, &params.with("secret", "true"))?;
+    let (deletion, log) = read_deletion(&app, &caller, &params.with("secret", "true")).await?;
     if !caller.grant().has(Right::Read) {
         return Ok(Json(Preview::default()));
     }
@@ -113,8 +113,7 @@ pub(in crate::http) async fn preview(State(app): State<SharedApp>, request: Requ
     if !Texts::is_of(&deletion) {
         return Ok(Json(search(&app, (&caller, &scope), [log.clone(), log], (*start, *end)).await?));
     }
-    let mut counted = log.clone();
-    counted.stages.insert(0, Stage::LineFormat(WHOLE_ENTRY.to_owned()));
+    let counted = in_whole_entry(log.clone());
     let start = end.saturating_sub(PREVIEWED_MAX).max(*start);
     // A search that exceeds a limit must not prevent the deletion.
     Ok(Json(search(&app, (&caller, &scope), [counted, log], (start, *end)).await.unwrap_or_default()))
@@ -213,7 +212,5 @@ fn name_of(app: &App, node: NodeId) -> String {
     }
 }
 
-/// The template for a line with its labels and metadata.
-const WHOLE_ENTRY: &str = "{{ __line__ }}{{ range $name, $value := . }} {{ $name }} {{ $value }}{{ end }}";
 /// Maximum time range of the preview of a text. By default, a query can cover ten years.
 const PREVIEWED_MAX: Duration = Duration::from_hours(3_600 * 24);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use logmesh_admin::quotes;
 use logmesh_api::deletions::{Place, Untouched};
 use logmesh_api::wording::human_duration;
-use logmesh_bucket::{OldVersions, Patience};
+use logmesh_bucket::{OldVersions, Patience, UnlistedCopy};
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::replica::{RequestStage, RequestStatus};
@@ -39,7 +39,8 @@ pub(super) async fn places(app: &App, requests: &[RequestStatus]) -> Result<Vec<
         places.extend(with_texts(app).await?);
     }
     places.extend(forwarders(app));
-    places.extend(versions(app, &rows).await);
+    let (versions, unlisted) = tokio::join!(versions(app, &rows), unlisted_copies(app));
+    places.extend(versions.into_iter().chain(unlisted));
     Ok(places)
 }
 
@@ -110,6 +111,18 @@ async fn versions(app: &App, rows: &[&Deletion]) -> Option<Untouched> {
     Some(Untouched { versions, ..found(Place::Versions, message) })
 }
 
+/// Names the copies of replaced objects that no listing of the archive shows.
+async fn unlisted_copies(app: &App) -> Vec<Untouched> {
+    let Some(Ok(bucket)) = app.archive.as_ref().map(|archive| archive.bucket()) else { return Vec::new() };
+    let copies =
+        timeout(LISTING_MAX, bucket.with_patience(Patience::QUICK).unlisted_copies()).await.unwrap_or_default();
+    let messages = copies.into_iter().map(|copy| match copy {
+        UnlistedCopy::SoftDeleted => SOFT_DELETED,
+        UnlistedCopy::Replicated => REPLICATED,
+    });
+    messages.map(|message| found(Place::Versions, message.to_owned())).chain([named(Place::Outside, STORAGE)]).collect()
+}
+
 fn named(place: Place, message: &str) -> Untouched {
     Untouched { place, message: message.to_owned(), ..Untouched::default() }
 }
@@ -121,11 +134,17 @@ fn found(place: Place, message: String) -> Untouched {
 const OUTSIDE: &str = "Backups, exports, sent notifications and samples, the sources of the entries, and the disks and \
                        uploads of nodes that have left or were forgotten are not touched.";
 const BELOW: &str = "Neither are the memory and the own log of a node, or the free blocks and snapshots of its disk.";
+const STORAGE: &str =
+    "The storage of the archive may keep replaced objects unseen: in snapshots, in replicas, or in a recycle bin.";
+const SOFT_DELETED: &str = "The archive is in Google Cloud Storage, whose soft delete keeps replaced objects for 7 days by default, \
+                            and up to 90. A node cannot list them; `gcloud storage ls --soft-deleted --recursive` does.";
+const REPLICATED: &str =
+    "The bucket of the archive is replicated, and its replicas may keep replaced objects. Delete them there.";
 const UNMATCHED: &str = "A query erases only the entries that it matches. The same text can be in other streams, times, \
                          labels or metadata.";
 const SAVED: &str = "A query leaves its text in the audit trail, and in rules, views, dashboards, silences and the queries of baselines. \
                      `logmesh delete --text` also searches these.";
-const UNCOVERED: &str = "A text stays in the entries of other tenants, in those with a later time than its request, and in \
+const UNCOVERED: &str = "A text stays in the entries of other tenants, in those that arrive and are dated after its request, and in \
                          other spellings or encodings, such as Base64 or a search for a part of it.";
 const AUDITED: &str = "The audit trail keeps a text that is the name or address of a client, and what a node has recorded \
                        while it was cut off, from an hour after the request.";

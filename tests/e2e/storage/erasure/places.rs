@@ -170,6 +170,37 @@ fn the_status_names_the_old_versions_in_a_bucket() {
     assert!(status.contains("erased; see below") && status.contains(&format!("\n  {object} ")), "{status}");
 }
 
+#[test]
+fn the_status_names_soft_delete_and_replicas() {
+    let (_turn, s3) = (Weight::Light.turn(), S3::start());
+    let mesh = start_with_archive(1, Path::new(&s3.location("logs")), &s3.variables());
+    delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
+    wait_status(&mesh.nodes[0], is_erased);
+    s3.hide_copies();
+    let status = delete(&mesh.nodes[0], "--status", "").unwrap();
+    assert!(["erased; see below", "soft delete", "is replicated"].iter().all(|it| status.contains(it)), "{status}");
+}
+
+#[test]
+fn a_text_leaves_the_entries_that_are_dated_ahead() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(2, &[("LOGMESH_LIMITS_FUTURE_MAX", "1d")]);
+    let ahead = |minutes: u64| (now_nanos() + minutes * HOUR_NANOS / 60).to_string();
+    let push =
+        |minutes, line: &str| mesh.client(1).push(&json!({ "app": "shop" }), vec![json!([ahead(minutes), line])]);
+    push(2, MARKER);
+    push(3, "harmless");
+    push(300, &MARKER.replace('-', "%2D"));
+    let said = delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
+    let parameters = [("query", "{app=`shop`}"), ("start", &ahead(0)), ("end", &ahead(600))];
+    let find = || mesh.client(1).get_with("/loki/api/v1/query_range", &parameters).unwrap().text();
+    assert!(said.contains("1 entry") && find().contains("harmless") && !find().contains("hunter2"), "{said}{}", find());
+    wait_status(&mesh.nodes[0], is_erased);
+    assert!(mesh.nodes.iter().all(|node| forms(&node.plan.data).is_empty()));
+    push(400, MARKER);
+    assert!(find().contains(MARKER), "the request ends with the newest entry that was stored");
+}
+
 /// Starts nodes that keep records for a day, and upload at once.
 fn start_with_archive(nodes: usize, location: &Path, more: &[(&str, &str)]) -> Mesh {
     let usual = [
