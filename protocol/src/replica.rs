@@ -23,6 +23,7 @@ use self::journal::Journal;
 use self::members::{Absences, Members};
 use self::missing::Missing;
 use self::on_balance::Balance;
+use self::on_rollback::Rollback;
 use self::persistence::Persistence;
 use self::policies::Policies;
 use self::push::Push;
@@ -89,6 +90,7 @@ mod on_handover;
 mod on_members;
 mod on_persisted;
 mod on_restore;
+mod on_rollback;
 mod on_stop;
 mod on_storage;
 mod on_upkeep;
@@ -162,6 +164,7 @@ pub struct Replica {
     disk: Disk,
     persistence: Persistence,
     announced: Announced,
+    rollback: Rollback,
     stop: Option<Stopping>,
     has_begun: bool,
 }
@@ -179,6 +182,7 @@ impl Replica {
         let mut segments = Segments::recovered(found.segments);
         segments.remember_quarantined(state.quarantined);
         Self {
+            rollback: Rollback::recovered(members.table(), policies.table()),
             context,
             members,
             segments,
@@ -250,7 +254,10 @@ impl Replica {
             Input::Leave => self.leave(),
             Input::Delete(deletion) => self.deletions.delete(&mut self.context, &self.members, deletion),
             Input::Policy(row) => self.policies.change(&mut self.context, &self.members, &[row]),
-            Input::Policies(rows) => self.policies.change(&mut self.context, &self.members, &rows),
+            Input::Policies(rows) => {
+                self.policies.change(&mut self.context, &self.members, &rows);
+                self.check_stops();
+            }
             Input::Discard(segment, seqs) => self.discard(segment, &seqs),
             Input::Stop => self.begin_stop(),
         }
@@ -335,7 +342,10 @@ impl Replica {
 
     fn on_message(&mut self, from: NodeId, message: Message) {
         match message {
-            Message::Held { segment, held } => self.push.on_held(scope!(self), from, segment, &held),
+            Message::Held { segment, held } => {
+                self.check_journal(&segment, &held);
+                self.push.on_held(scope!(self), from, segment, &held);
+            }
             Message::Ask { segments } => self.receiving.on_ask(&mut self.segments, from, segments),
             Message::Members { digest, rows, answer } => self.on_members(from, digest, rows, answer),
             Message::MembersKnown { digest } => self.on_members_known(digest),
@@ -359,7 +369,10 @@ impl Replica {
                 self.deletions.on_rows(&mut self.context, &self.members, received);
             }
             Message::DeletionsKnown { digest } => self.deletions.on_known(&self.context, from, digest),
-            Message::Policies { rows } => self.policies.on_rows(&mut self.context, &self.members, rows),
+            Message::Policies { rows } => {
+                self.policies.on_rows(&mut self.context, &self.members, rows);
+                self.check_stops();
+            }
             Message::PolicyDigests { digests, asks } => {
                 self.policies.on_digests(&mut self.context, from, &digests, asks)
             }

@@ -28,6 +28,8 @@ mod handover;
 mod policies;
 #[path = "stories/queries.rs"]
 mod queries;
+#[path = "stories/rollbacks.rs"]
+mod rollbacks;
 #[path = "stories/short_lived.rs"]
 mod short_lived;
 #[path = "stories/trickle.rs"]

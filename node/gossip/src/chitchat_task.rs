@@ -2,6 +2,7 @@
 //! failure.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use chitchat::{
     Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, Deserializable, FailureDetectorConfig, Heartbeat,
@@ -111,6 +112,9 @@ impl ChitchatTask {
         let chitchat = self.handle.chitchat();
         let mut chitchat = chitchat.lock().await;
         let now = Instant::now();
+        if self.transport.exchanges.lock().own_heartbeat > u64::from(chitchat.self_node_state().heartbeat()) {
+            self.shared.is_rewound.store(true, Ordering::Relaxed);
+        }
         beat(&mut chitchat);
         self.rounds.begin(&chitchat, &mut self.transport.exchanges.lock().detectors, now);
         let duplicate = self.duplicates.refresh(&chitchat, now.into_std());

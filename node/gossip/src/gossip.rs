@@ -3,6 +3,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use logmesh_base::id::NodeId;
@@ -40,6 +41,7 @@ pub(crate) struct Shared {
     pub(crate) contacts: Arc<Mutex<Contacts>>,
     pub(crate) counts: Arc<Counts>,
     pub(crate) duplicate: watch::Sender<Option<Duplicate>>,
+    pub(crate) is_rewound: AtomicBool,
 }
 
 impl Gossip {
@@ -71,6 +73,7 @@ impl Gossip {
             contacts: Arc::default(),
             counts: Arc::default(),
             duplicate: watch::Sender::default(),
+            is_rewound: AtomicBool::new(false),
         });
         for (key, value) in [(ABRIDGED_KEY, String::new()), (BOOT_KEY, settings.boot.to_string())] {
             shared.facts.lock().set_reserved(key, value, Instant::now()).expect("the first facts are below all limits");
@@ -123,6 +126,11 @@ impl Gossip {
     /// Returns a watch that reports whether another process runs with this node's identity.
     pub fn watch_duplicate(&self) -> watch::Receiver<Option<Duplicate>> {
         self.shared.duplicate.subscribe()
+    }
+
+    /// Tells whether a peer knows a heartbeat that this process has not reached, so that it runs on an old copy of its memory.
+    pub fn is_rewound(&self) -> bool {
+        self.shared.is_rewound.load(Ordering::Relaxed)
     }
 
     /// Returns the seeds, except those whose addresses all belong to this node.

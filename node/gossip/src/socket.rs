@@ -40,13 +40,17 @@ pub(crate) struct Exchanges {
     pub(crate) calls: VecDeque<Call>,
     /// The heartbeats that the socket has received.
     pub(crate) detectors: Detectors,
+    /// The highest heartbeat of this instance of chitchat that a peer has reported.
+    pub(crate) own_heartbeat: u64,
 }
 
 #[async_trait]
 impl Transport for EncryptedTransport {
     async fn open(&self, _bound_already: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let datagrams = Datagrams::new(&self.secrets, &self.own).ok_or_else(|| anyhow::anyhow!("no mesh secret"))?;
+        self.exchanges.lock().own_heartbeat = 0;
         Ok(Box::new(EncryptedSocket {
+            own: self.own.serialize_to_vec(),
             udp: self.udp.clone(),
             exchanges: self.exchanges.clone(),
             datagrams,
@@ -60,6 +64,7 @@ impl Transport for EncryptedTransport {
 }
 
 struct EncryptedSocket {
+    own: Vec<u8>,
     udp: Arc<dyn Port>,
     exchanges: Arc<Mutex<Exchanges>>,
     datagrams: Datagrams,
@@ -139,7 +144,10 @@ impl EncryptedSocket {
                 if decoded.is_none() {
                     self.counts.malformed.add(1);
                 } else if let Some((entries, _)) = message::digest(&message) {
-                    self.exchanges.lock().detectors.hear(&entries, tokio::time::Instant::now());
+                    let mut exchanges = self.exchanges.lock();
+                    exchanges.detectors.hear(&entries, tokio::time::Instant::now());
+                    let own = entries.iter().find(|entry| entry.id == self.own).map_or(0, |entry| entry.numbers[0]);
+                    exchanges.own_heartbeat = exchanges.own_heartbeat.max(own);
                 }
                 return decoded;
             }
@@ -349,6 +357,18 @@ mod tests {
         let two = Gossip::start(Settings { seeds: vec![one.local_addr().to_string()], ..settings(2) }).await.unwrap();
         let is_heard = || two.watch().borrow().peers.iter().any(|peer| peer.live && peer.facts.contains_key("kept"));
         poll_until(is_heard).await;
+    }
+
+    #[tokio::test]
+    async fn a_node_is_rewound_if_a_peer_has_a_heartbeat_that_it_has_not_reached() {
+        let one = Gossip::start(settings(1)).await.unwrap();
+        let two = Gossip::start(Settings { seeds: vec![one.local_addr().to_string()], ..settings(2) }).await.unwrap();
+        poll_until(|| two.watch().borrow().peers.iter().any(|peer| peer.live)).await;
+        assert!(!one.is_rewound());
+        let config = crate::chitchat_task::chitchat_config(&Settings { advertise: one.local_addr(), ..settings(1) }, 0);
+        let syn = message::short_syn(&config.chitchat_id.serialize_to_vec(), 1_000_000);
+        FaultyMember::meet(one.local_addr()).await.send(&[&[7; 8][..], &[0, 1], &syn].concat()).await;
+        poll_until(|| one.is_rewound()).await;
     }
 
     /// Returns a SYN whose digest contains `count` nodes.

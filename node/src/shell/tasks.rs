@@ -275,12 +275,17 @@ async fn answer((version, ask): (u8, Ask), request: IncomingRequest, (answers, l
 
 /// Watches whether the store has failed. If so, tells the state machine, so that other nodes store new data in place of
 /// this one. Ends the node when the disk works again or its quota has room, because only a restart begins a new journal
-/// and reads what the disk really contains.
+/// and reads what the disk really contains. For the same reason, ends a node that was resumed from a snapshot.
 pub(super) async fn watch_disk(app: &App, reopen: &CancellationToken) -> Outcome {
     let (store, mesh) = (&app.store, &app.mesh);
     let started = Instant::now();
     loop {
         sleep(DISK_CHECK_EVERY).await;
+        if app.gossip.is_rewound() || mesh.ask(|replica, _| replica.is_rewound()).await == Some(true) {
+            warn!("other nodes know a later state of this process, as after a snapshot was resumed: restarting");
+            reopen.cancel();
+            return Ok(());
+        }
         let Disk { must_reopen: true, state, .. } = run_on(store, Store::check_disk).await? else { continue };
         if let DiskState::Failed(_) = state {
             mesh.tell(Input::Disk(logmesh_protocol::replica::DiskState::Failed)).await;

@@ -8,6 +8,7 @@
 //! |---|---|---|---|
 //! | it stops | a member | [`Mark::Stopped`] | after a loss |
 //! | it stops with unconfirmed segments | a member | [`Mark::Unsent`] | for their windows, and after a loss |
+//! | a node that has confirmed its segments starts from an older disk | unchanged | unchanged, with impossible losses | always |
 //! | it has weight 0, and leaves at its stop | left | [`Mark::HandedOver`] | never |
 //! | it leaves while a member is away | left | [`Mark::Retired`] | never |
 //! | it stays away after [`Mark::Stopped`] | left | [`Mark::Reserve`] | after a loss |
@@ -97,6 +98,16 @@ impl MemberRow {
         matches!((self.state, self.mark), (MemberState::Departed, Some(Mark::GivenUp)))
     }
 
+    /// Returns whether the node has stopped, and may be excused because other nodes have confirmed its segments.
+    pub fn relies_on_takers(&self) -> bool {
+        self.mark.is_some_and(|mark| mark != mark.withdrawn()) && self.is_expected()
+    }
+
+    /// Returns a row that wins against this one, and excuses nothing.
+    pub(crate) fn without_excuse(&self) -> Self {
+        Self { mark: self.mark.map(Mark::withdrawn), ..self.clone() }
+    }
+
     /// Returns whether the mark comes from another node.
     pub(super) fn is_marked_by_others(&self) -> bool {
         matches!(self.mark, Some(Mark::GivenUp | Mark::Forgotten | Mark::Retired)) || self.is_in_reserve()
@@ -176,6 +187,16 @@ impl MemberTable {
 }
 
 impl Mark {
+    /// Returns the same mark with the greatest digest of losses, which no table has.
+    fn withdrawn(self) -> Self {
+        match self {
+            Self::Stopped(_) => Self::Stopped([u8::MAX; 16]),
+            Self::Reserve(_) => Self::Reserve([u8::MAX; 12]),
+            Self::Unsent { first, last, .. } => Self::Unsent { losses: [u8::MAX; 6], first, last },
+            Self::GivenUp | Self::Forgotten | Self::HandedOver | Self::Retired => self,
+        }
+    }
+
     /// Returns the mark that replaces that of a clean stop when the node departs.
     fn in_reserve(self) -> Self {
         Self::Reserve(bytes_at(&self.into(), 0))

@@ -222,6 +222,7 @@ fn named_journal(batches: &BTreeMap<SegmentId, SeqSet>) -> Option<JournalId> {
 /// - An origin may have started from an old copy of its disk. So others list the segments of its earlier journals until it has
 ///   shown them since that start that it has their batches. Its new row tells them of the start. It refuses a scan that was planned
 ///   before that start.
+/// - If M starts from a disk that is older than the stop of N, it withdraws the excuse of N (`replica/on_rollback.rs`).
 /// - Quarantined batches are reported as damaged, also after restarts, until they are repaired or expire.
 /// - Operators forget only nodes that are down. A node that is merely cut off continues to acknowledge records, so one that
 ///   the mesh gives up by itself stays expected.

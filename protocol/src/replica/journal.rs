@@ -215,6 +215,15 @@ impl Journal {
         part.is_some_and(|part| segment.class().part(part.number) == Some(segment.part))
     }
 
+    /// Tells whether this journal may have given out these numbers of one of its segments.
+    pub(super) fn has_numbered(&self, segment: &SegmentId, seqs: &SeqSet) -> bool {
+        let class = segment.class();
+        let Some(part) = self.parts.get(&(class, segment.window)) else {
+            return seqs.is_empty() || self.expired.get(&class).is_some_and(|(latest, _)| segment.window <= *latest);
+        };
+        class.part(part.number).is_none_or(|last| (segment.part, seqs.end()) <= (last, part.next_seq))
+    }
+
     /// Tells whether a client still waits for an append to a segment.
     pub(super) fn is_awaited(&self, segment: &SegmentId) -> bool {
         self.is_storing(segment) || self.waiting.contains_key(segment)

@@ -114,6 +114,7 @@ impl Replica {
     fn compare_segment(&mut self, from: NodeId, (salt, intent): Shown, mut has: Has) -> Compared {
         let id = has.segment;
         has.held = has.held.intersection(&SeqSet::from_range(0..LEAVES_MAX));
+        self.check_journal(&id, &has.held);
         let missing = has.held.difference(&self.segments.held(&id));
         if !missing.is_empty() {
             self.on_missing(from, id, &missing, intent);

@@ -108,6 +108,7 @@ impl Replica {
         let change = self.members.merge(&mut self.context, rows);
         if change != TableChange::None {
             lost.into_iter().for_each(|node| self.on_disk_lost(node));
+            self.check_stops();
         }
         self.on_table_changed(change);
     }
@@ -170,6 +171,7 @@ impl Replica {
         }
         if self.members.tidy(&self.context) {
             self.rounds.forget_departed(&self.members);
+            self.forget_takers();
         }
     }
 

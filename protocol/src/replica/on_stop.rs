@@ -176,6 +176,9 @@ impl Replica {
     /// the node's data does not change.
     fn tell(&mut self, change: impl FnOnce(&mut MemberRow)) {
         self.change_mine(change);
+        if self.members.mine().relies_on_takers() {
+            self.name_takers();
+        }
         self.set_stop_step(Step::Telling { since: self.context.now.instant });
     }
 

@@ -26,7 +26,8 @@ impl Replica {
         // it might not replicate them any more.
         let has_left = self.members.mine().state == MemberState::Left;
         let is_alone = planted!(RefusesAlone) && self.members.has_others() && self.members.live().next().is_none();
-        if self.stop.is_some() || has_left || is_past(&self.context, append.class, append.window) || is_alone {
+        let is_ending = self.stop.is_some() || has_left || self.is_rewound();
+        if is_ending || is_past(&self.context, append.class, append.window) || is_alone {
             self.context.output(Output::Refuse { ticket: append.ticket, reason: StoreFailure::Refused });
             return;
         }

@@ -429,7 +429,9 @@ impl Replica {
 
     /// Like [`Replica::survey`], with a test for the nodes that scan their own segments.
     pub(crate) fn survey_without(&self, range: &TimeRange, is_excepted: impl Fn(NodeId) -> bool) -> SurveyAnswer {
-        let mut answer = SurveyAnswer { members: self.members.digest(), ..SurveyAnswer::default() };
+        // Coordinators of all releases call an answer incomplete if a node has another table.
+        let members = if self.may_be_rolled_back() { [0; 16] } else { self.members.digest() };
+        let mut answer = SurveyAnswer { members, ..SurveyAnswer::default() };
         // Without the table of deletions, this node could return deleted records. Therefore, it reports all its batches
         // as damaged.
         let are_deletions_known = self.deletions.are_known();

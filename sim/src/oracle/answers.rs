@@ -29,6 +29,8 @@ pub struct Answer<'a> {
     pub remembered: &'a BTreeMap<NodeId, u64>,
     /// The nodes that answered.
     pub surveyed: &'a [NodeId],
+    /// Whether the nodes with an old disk knew on which nodes the stopped ones rely.
+    pub knows_takers: bool,
 }
 
 /// The gaps in an answer.
@@ -46,15 +48,18 @@ impl Batch {
         // Excuse: "A new node has not found the mesh yet."
         // Excuse: "A node stopped cleanly, was started again, and has not found the mesh yet."
         let is_heard = self.heard_at <= answer.began;
-        // Excuse: "Answers can lack the records that the disk has lost, if only stopped nodes have other copies."
-        let is_reached = |copy: &DiskCopy| !self.was_rolled_back || answer.surveyed.contains(&node(copy.disk));
+        let is_passed_on =
+            |copy: &DiskCopy| copy.state == CopyState::Dropped || !answer.remembered.contains_key(&node(copy.disk));
+        // Excuse: "no running node has heard that a stopped node relies on this disk"
+        let is_unnoticed = self.was_rolled_back && (!answer.knows_takers || self.disks.iter().any(is_passed_on));
+        let is_reached = |copy: &DiskCopy| !is_unnoticed || answer.surveyed.contains(&node(copy.disk));
         is_heard && self.known_copies(answer).any(is_reached)
     }
 
     /// Returns the copies on the hosts that the answering nodes knew. Those that arrived after the query began do not count,
     /// because its survey may have missed them.
     fn known_copies(&self, answer: &Answer<'_>) -> impl Iterator<Item = &DiskCopy> {
-        // Excuse: "They have forgotten the other members, and act as a new mesh."
+        // Excuse: "Several nodes have lost their stores, and have met only each other."
         self.whole().filter(|copy| answer.remembered.get(&node(copy.disk)).is_some_and(|until| copy.since <= *until))
     }
 }

@@ -64,7 +64,7 @@ impl Oracle {
     fn counts(&self, now: u64, id: NodeId, (position, copy): (BatchPosition, &DiskCopy), hosts: &Hosts) -> bool {
         let holder = node(copy.disk);
         let is_stored = hosts[&holder].disk.contains(position.0, position.1);
-        // Excuse: "A copy still counts if it is damaged after that, or was lost in the last seconds."
+        // Excuse: "A copy is lost or damaged just after it was confirmed."
         let is_read_before = self.relied_on.get(&(holder, position.0)).is_some_and(|at| *at <= copy.since);
         match copy.state {
             CopyState::Whole | CopyState::Dropped => is_stored,

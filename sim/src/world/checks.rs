@@ -65,6 +65,10 @@ impl World {
         self.check_erasures();
         self.check_archive();
         self.check_removals();
+        let rewound = self.hosts.values().find(|host| host.replica.as_ref().is_some_and(|it| it.is_rewound()));
+        self.oracle
+            .broken
+            .extend(rewound.map(|host| format!("one writer: {:?} does not know its own batches", host.id)));
     }
 
     /// Returns whether a row describes a host after it has declared a clean stop.

@@ -37,6 +37,13 @@ impl World {
         }
     }
 
+    /// Tells whether each running host whose disk was replaced knows the takers of all stops that it has heard of.
+    pub(super) fn are_takers_known(&self) -> bool {
+        let mut replaced =
+            self.hosts.values().filter(|host| host.replaced_at > 0).filter_map(|host| host.replica.as_ref());
+        replaced.all(|it| it.members_table().rows().all(|row| !row.relies_on_takers() || it.knows_takers(row)))
+    }
+
     fn replace_disk(&mut self, index: u16, disk: Disk, lost: CopyState) {
         assert!(!self.is_up(index), "the host must be down");
         self.oracle.on_disk_replaced(self.nanos, (node(index), &disk), lost);

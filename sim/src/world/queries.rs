@@ -45,6 +45,8 @@ pub(super) struct PendingQuery {
     scans: BTreeMap<NodeId, (Boot, LocalScan)>,
     /// The segments that each node listed in the last survey.
     surveyed: BTreeMap<NodeId, Vec<SurveyRow>>,
+    /// The result of [`World::are_takers_known`] when the query began.
+    knows_takers: bool,
     /// Number of scans in the last step.
     scans_count: usize,
     /// The batches that each of them has read.
@@ -157,6 +159,7 @@ impl World {
             request: Request::Scan(BTreeMap::new()),
             scans: BTreeMap::new(),
             surveyed: BTreeMap::new(),
+            knows_takers: self.are_takers_known(),
             scans_count: 0,
             found: Vec::new(),
             unreadable: BTreeMap::new(),
@@ -386,7 +389,8 @@ impl World {
         }
         let (began, ended, range) = (pending.began, self.nanos, pending.range);
         let (remembered, surveyed) = (&remembered, &Vec::from_iter(pending.surveyed.keys().copied()));
-        let answer = Answer { began, ended, range, found: &found, claims_complete, remembered, surveyed };
+        let knows_takers = pending.knows_takers && self.are_takers_known();
+        let answer = Answer { began, ended, range, found: &found, claims_complete, remembered, surveyed, knows_takers };
         let lacking = self.oracle.check_answer(&answer);
         // Excuse: "or if they are in the archive and another warning concerns it."
         let found = &if completeness.archive.is_empty() { found.clone() } else { self.with_uploaded(found.clone()) };
@@ -413,10 +417,10 @@ impl World {
     fn known_until(&self, row: &MemberRow, began: u64) -> u64 {
         let Some(host) = self.hosts.get(&row.node).filter(|_| row.mark.is_some()) else { return u64::MAX };
         let known_start = host.start_times.range(..=row.incarnation).next_back().map_or(0, |(_, started)| *started);
-        // Excuse: "Answers can lack lost records that only this copy has."
+        // Excuse: "they can lack lost records that only this copy has."
         let known_disk = if host.replaced_at > known_start { host.replaced_at - 1 } else { u64::MAX };
         match host.start_times.range(row.incarnation + 1..).next() {
-            // Excuse: "The same holds if all nodes that had heard of this start have lost their disks, or were rolled back."
+            // Excuse: "Or all nodes that had heard of a start have lost their disks, or were rolled back."
             Some((_, started)) if *started < self.disk_replaced_at => known_disk.min(*started),
             // Excuse: "Their answers lack the records and copies that it has accepted since."
             Some(_) if !host.is_established => known_disk.min(host.established_until),

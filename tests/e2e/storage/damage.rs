@@ -9,6 +9,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use logmesh_store::damage::search;
+
 use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Node, Protocol, Record, SHORT_TIMEOUT, Weight, count, eventually, find_all, records,
     run_logmesh, wait_event,
@@ -56,6 +58,39 @@ fn answers_have_the_records_that_a_rolled_back_node_has_lost() {
         let complete = || Some(find_all(&mesh.client(at), KEPT)).filter(|found| found.complete);
         assert_eq!(eventually(LONG_TIMEOUT, "a complete answer", complete).lines.len(), all.len());
     }
+}
+
+#[test]
+fn an_old_disk_beside_the_stopped_holder_makes_answers_incomplete() {
+    let _turn = Weight::Light.turn();
+    let (mut mesh, all) = (Mesh::start(3, &[("LOGMESH_COPIES", "2")]), records(32));
+    let (data, image) = (mesh.nodes[0].plan.data.clone(), mesh.directory().join("image"));
+    mesh.nodes[0].kill9();
+    assert!(Command::new("cp").arg("-a").args([&data, &image]).status().unwrap().success());
+    mesh.nodes[0].restart();
+    mesh.wait_met();
+    Protocol::LokiJson.push_well(&mesh.client(0), "kept", &all);
+    let has_copy = |at: &usize| !search(&mesh.nodes[*at].plan.data, &all[31].line).is_empty();
+    let holder = eventually(SHORT_TIMEOUT, "the second copy", || [1, 2].into_iter().find(has_copy));
+    let (witness, id) = (mesh.client(3 - holder), mesh.nodes[holder].id());
+    let complete = || Some(find_all(&witness, KEPT)).filter(|found| found.complete).map(|found| found.lines.len());
+    mesh.nodes[holder].terminate();
+    assert_whole(&mesh.client(0), &all);
+    mesh.nodes[0].kill9();
+    mesh.nodes[0].restart();
+    assert_eq!(eventually(LONG_TIMEOUT, "an ordinary restart changes nothing", complete), all.len());
+
+    mesh.nodes[0].kill9();
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&image, &data).unwrap();
+    mesh.nodes[0].restart();
+    eventually(LONG_TIMEOUT, "answers name the stopped node", || {
+        assert!(complete().is_none_or(|lines| lines == all.len()), "a complete answer lacks lines");
+        let answer = witness.get_with("/loki/api/v1/query_range", &[("query", KEPT)]).unwrap().json();
+        answer["missing"].to_string().contains(&id).then_some(())
+    });
+    mesh.nodes[holder].restart();
+    assert_eq!(eventually(LONG_TIMEOUT, "the holder is back", complete), all.len());
 }
 
 #[test]
