@@ -28,6 +28,7 @@ mod ingest {
     pub(crate) mod clients;
     pub(crate) mod collect;
     pub(crate) mod costs;
+    pub(crate) mod discards;
     pub(crate) mod formats;
     pub(crate) mod forwarders;
     pub(crate) mod from_loki;

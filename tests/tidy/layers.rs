@@ -178,11 +178,11 @@ const STORE: Layers = &[
 
 const QUERY: Layers = &[
     ("basics", "error completeness admit turns locked_out fields volume"),
-    ("state", "mask archive feed pacing compared matched baselines saved_fields"),
+    ("state", "mask archive feed pacing compared matched discards baselines saved_fields"),
     ("requests", "wire older tenants unshared explain listing"),
     ("node", "effort workers run cache local"),
     ("mesh", "coordinate archived drive tail"),
-    ("service", "horizon service passes repeated slices"),
+    ("service", "horizon service passes discarded repeated slices"),
     (
         "queries",
         "evaluate fitting overview ahead counts largest line grafana costs matching words drift export join experiment quality",

@@ -2,6 +2,7 @@
 //! can be previewed, is recorded in the history, and can be taken back. This module must not know HTTP.
 
 mod change;
+mod discards;
 mod effect;
 mod history;
 mod subject;
@@ -17,6 +18,7 @@ use tokio::sync::MutexGuard;
 use tracing::{error, info};
 
 pub use self::change::{Change, ChangeError, class_status};
+pub use self::discards::discards;
 pub use self::history::Author;
 use self::history::{History, Record};
 pub use self::subject::{Subject, show_terms};

@@ -69,14 +69,24 @@ struct Version<'a> {
 /// The present version after an edit, and the rows that make it so.
 type Outcome = Result<(Saved, Vec<PolicyRow>), DashboardError>;
 
+/// Returns the present dashboards of all tenants, with their content.
+pub(crate) fn all(table: &PolicyTable) -> Vec<Saved> {
+    let mut seen = BTreeSet::new();
+    let latest = versions(table).into_iter().filter(|version| seen.insert(version.about.id.clone()));
+    latest.filter(|version| !version.about.removed).map(|version| version.whole()).collect()
+}
+
+fn versions<'a>(table: &'a PolicyTable) -> Vec<Version<'a>> {
+    let slots = LAYOUT.read(table, |text| serde_json::from_str(text).ok(), |version: &Version<'a>| &version.about.id);
+    let mut versions = Vec::from_iter(slots.rows.into_iter().map(|(key, version)| Version { key, ..version }));
+    versions.sort_by_key(|version| Reverse((version.order, version.key)));
+    versions
+}
+
 impl<'a> Dashboards<'a> {
     /// Reads the versions.
     pub fn of(table: &'a PolicyTable, client: &'a Client) -> Self {
-        let slots =
-            LAYOUT.read(table, |text| serde_json::from_str(text).ok(), |version: &Version<'a>| &version.about.id);
-        let mut versions = Vec::from_iter(slots.rows.into_iter().map(|(key, version)| Version { key, ..version }));
-        versions.sort_by_key(|version| Reverse((version.order, version.key)));
-        Self { table, client, versions }
+        Self { table, client, versions: versions(table) }
     }
 
     /// Returns the dashboards that exist, or the removed ones, in the order of their names.

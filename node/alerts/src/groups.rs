@@ -103,6 +103,11 @@ pub fn removals(table: &PolicyTable, ids: &BTreeSet<String>) -> Vec<PolicyRow> {
     slots(table).removals(|id| ids.contains(id))
 }
 
+/// Returns the groups of all tenants.
+pub fn all(table: &PolicyTable) -> Vec<StoredGroup> {
+    rows(table).iter().filter_map(|row| serde_json::from_str(row.json).ok()).collect()
+}
+
 /// Returns the newest row of each group.
 pub(super) fn rows(table: &PolicyTable) -> Vec<Row<'_>> {
     slots(table).newest().copied().collect()

@@ -4,11 +4,9 @@
 mod expand;
 mod usage;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use logmesh_protocol::id::NodeId;
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Claim, Completeness};
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::Quoted;
 use logmesh_template::Interrupted;
@@ -62,8 +60,6 @@ pub(crate) struct Context<'a> {
     pub(crate) external_url: &'a str,
     /// The results for the template function `query`.
     pub(crate) answers: &'a Answers,
-    /// The names of nodes, for the annotation of incomplete answers.
-    pub(crate) names: &'a BTreeMap<NodeId, String>,
     pub(crate) usage: &'a Usage,
 }
 
@@ -113,10 +109,11 @@ impl RuleState {
         context: &Context<'_>,
     ) -> Result<Vec<Change>, StepError> {
         let mut present = expand::alerts_of(rule, observation, context)?;
-        let gap = observation.completeness.has_gap().then(|| describe(&observation.completeness, context.names));
-        self.incomplete_since = gap.as_ref().map(|_| self.incomplete_since.unwrap_or(context.at));
+        let (gap, is_settled) =
+            (describe(&observation.completeness), observation.completeness.supports(Claim::Settled));
+        self.incomplete_since = (!is_settled).then(|| self.incomplete_since.unwrap_or(context.at));
         let is_gap_young = self.incomplete_since.is_some_and(|since| !is_over(since, context.gap_max, context.at));
-        let mut step = Step { rule, observation, context, gap, is_gap_young, changes: Vec::new() };
+        let mut step = Step { rule, observation, context, gap, is_settled, is_gap_young, changes: Vec::new() };
         let mut next = Vec::new();
         for known in std::mem::take(&mut self.tracked) {
             next.extend(match present.remove(&known.alert.labels) {
@@ -198,6 +195,8 @@ struct Step<'a> {
     context: &'a Context<'a>,
     /// Says which records may be missing. `None` if the answer is complete.
     gap: Option<String>,
+    /// Whether waiting would not improve the answer.
+    is_settled: bool,
     /// Whether answers are incomplete, but not yet for `alerts.gap_max`.
     is_gap_young: bool,
     changes: Vec<Change>,
@@ -246,7 +245,7 @@ impl Step<'_> {
     /// Returns whether a change must wait, because missing records could be its cause.
     fn doubt(&self, tracked: &mut Tracked, gap_could_explain: bool) -> bool {
         let Context { at, gap_max, .. } = *self.context;
-        let is_doubtful = gap_could_explain && self.gap.is_some();
+        let is_doubtful = gap_could_explain && !self.is_settled;
         tracked.doubted_since = is_doubtful.then(|| tracked.doubted_since.unwrap_or(at));
         tracked.doubted_since.is_some_and(|since| !is_over(since, gap_max, at))
     }
@@ -310,18 +309,13 @@ fn is_over(since: Timestamp, duration: Duration, at: Timestamp) -> bool {
     since.saturating_add(duration) <= at
 }
 
-/// Returns the value of [`INCOMPLETE`].
-fn describe(completeness: &Completeness, names: &BTreeMap<NodeId, String>) -> String {
-    let named = completeness.missing.iter().take(NAMED_MAX).map(|missing| {
-        let (text, id) = (missing.to_string(), missing.node.short());
-        names.get(&missing.node).map_or_else(|| text.clone(), |name| text.replacen(&id, &format!("{name} ({id})"), 1))
-    });
-    let further = completeness.missing.len().saturating_sub(NAMED_MAX);
-    let further = (further > 0).then(|| format!("records of {further} more nodes may be missing"));
-    let archive = completeness.archive.iter().take(NAMED_MAX).map(|missing| missing.message.clone());
-    let others = archive.chain(completeness.forwarded.iter().flat_map(|forwarded| forwarded.warnings()));
-    let reasons = Vec::from_iter(completeness.unjoined.iter().cloned().chain(named).chain(further).chain(others));
-    format!("The answer was incomplete: {}", reasons.join("; "))
+/// Returns the value of [`INCOMPLETE`], if lines may be missing.
+fn describe(completeness: &Completeness) -> Option<String> {
+    let mut reasons = completeness.objections(Claim::Representative);
+    let further = reasons.len().saturating_sub(NAMED_MAX);
+    reasons.truncate(NAMED_MAX);
+    reasons.extend((further > 0).then(|| format!("and {further} more")));
+    (!reasons.is_empty()).then(|| format!("The answer was incomplete: {}", reasons.join("; ")))
 }
 
 /// The annotation of an alert whose last answer was incomplete. A label would make it another alert.
@@ -332,7 +326,7 @@ const RESOLVED_KEPT: Duration = Duration::from_mins(15);
 const ALERTS_MAX: usize = 10_000;
 /// Maximum resolved alerts of a rule. The oldest are forgotten.
 const RESOLVED_MAX: usize = 1000;
-/// Maximum nodes that an annotation names.
+/// Maximum reasons that an annotation names.
 const NAMED_MAX: usize = 10;
 
 #[cfg(test)]

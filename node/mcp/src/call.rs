@@ -126,6 +126,7 @@ impl Call {
         let parsed = tokio::task::spawn_blocking(move || parse(&reply.body, pointer)).await;
         let (part, state) = parsed.map_err(|error| Failure(error.to_string()))??;
         self.is_complete &= reply.complete != Some(false) && state.complete != Some(false);
+        self.is_complete &= state.doubts.iter().all(|doubt| doubt["gap"] == false);
         self.warnings.extend(state.warnings);
         Ok(part)
     }
@@ -229,6 +230,7 @@ pub(crate) fn check_length(name: &str, text: &str) -> Result<(), Failure> {
 #[serde(default)]
 struct State {
     complete: Option<bool>,
+    doubts: Vec<Value>,
     warnings: Vec<String>,
     done: Option<bool>,
     error: Option<String>,

@@ -1,13 +1,13 @@
 //! The completeness of an answer that needs several scans, and callers that accept only complete answers.
 
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Claim, Completeness};
 use logmesh_runtime::announce::Seen;
 
 use super::error::QueryError;
 
-/// Fails if records may be missing.
-pub fn require_complete(completeness: &Completeness) -> Result<(), QueryError> {
-    if completeness.complete { Ok(()) } else { Err(QueryError::Incomplete(completeness.warnings())) }
+/// Fails unless an answer supports `claim`.
+pub fn require(completeness: &Completeness, claim: Claim) -> Result<(), QueryError> {
+    if completeness.supports(claim) { Ok(()) } else { Err(QueryError::Incomplete(completeness.warnings())) }
 }
 
 /// Adds the names of the nodes whose records may be missing.
@@ -32,6 +32,25 @@ pub fn combine(all: &mut Completeness, part: Completeness) {
                 known.at_least_batches = known.at_least_batches.max(missing.at_least_batches);
             }
             None => all.missing.push(missing),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use logmesh_protocol::id::NodeId;
+    use logmesh_protocol::query::{Claim, Completeness, Doubt, MissingFrom, Reason};
+    use logmesh_protocol::time::Timestamp;
+
+    #[test]
+    fn an_excused_node_does_not_excuse_other_doubts() {
+        let (node, time) = (NodeId::from_bytes([0; 32]), Timestamp::from_nanos(1));
+        for (doubt, is_settled) in [(Doubt::Sampled, true), (Doubt::LateForwarder, false), (Doubt::Duplicates, false)] {
+            let mut said = Completeness::default();
+            said.note(MissingFrom { node, reason: Reason::Silent, included_until: Some(time), at_least_batches: 0 });
+            said.note_doubt(doubt, "why");
+            said.excuse_nodes_after(time);
+            assert_eq!((said.supports(Claim::Settled), said.warnings()), (is_settled, vec!["why".to_owned()]));
         }
     }
 }

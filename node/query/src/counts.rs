@@ -125,6 +125,10 @@ impl Sliced for Count {
         Ok(())
     }
 
+    fn logs(&self) -> Vec<LogExpr> {
+        vec![self.log.clone()]
+    }
+
     fn takes_passes(&self) -> bool {
         self.has_many_values
     }

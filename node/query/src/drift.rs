@@ -5,8 +5,9 @@ use std::time::Duration;
 use logmesh_analysis::compare::{Choice, Drift, DriftOptions, LineSet, Outline, Profile, SetSize, Unmatched};
 use logmesh_api::baselines::Baseline;
 use logmesh_logql::{self as logql, Expr, MatchOp, QueryParams, QueryResult, parse_timestamp};
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Claim, Completeness};
 
+use super::completeness::require;
 use super::error::QueryError;
 use super::mask::{Masks, Quoted};
 use super::service::QueryService;
@@ -42,7 +43,7 @@ impl QueryService {
         options.choice = options.choice.without_filters([&sets[0].query, &query]);
         let samples = self.sample(scope, sets.map(|set| options.choice.extracting(set))).await?;
         let mut drift = self.run_blocking(move || Drift::new(&samples.result, saved, &options)).await?;
-        if samples.completeness.has_gap() {
+        if !samples.completeness.supports(Claim::Representative) {
             drift.note_incomplete();
         }
         Ok((drift, samples.completeness))
@@ -56,7 +57,8 @@ impl QueryService {
         (by, value): (String, String),
     ) -> Result<Option<Unmatched>, QueryError> {
         let (samples, completeness) = self.sample(scope, [set.clone(), set]).await?.into_parts();
-        self.run_blocking(move || Unmatched::of_split(&samples, &by, &value).filter(|_| !completeness.has_gap())).await
+        let is_settled = completeness.supports(Claim::Settled);
+        self.run_blocking(move || Unmatched::of_split(&samples, &by, &value).filter(|_| is_settled)).await
     }
 
     /// Returns the profile of a set, and how its fields were read. Fails if lines may be missing.
@@ -68,9 +70,7 @@ impl QueryService {
     ) -> Result<(Profile, Vec<Outline>), QueryError> {
         let (samples, completeness) =
             self.sample(scope, [set, set].map(|set| choice.extracting(set.clone()))).await?.into_parts();
-        if completeness.has_gap() {
-            return Err(QueryError::Incomplete(completeness.warnings()));
-        }
+        require(&completeness, Claim::Representative)?;
         let read = self.run_blocking(move || Profile::of_selection(&samples, choice, each)).await?;
         let (mut profile, outlines) = read.map_err(QueryError::Invalid)?;
         self.recount(scope, set, &mut profile.size).await?;
@@ -88,7 +88,7 @@ impl QueryService {
         let (result, completeness) =
             self.evaluate(scope, &logql::parse(&count).map_err(QueryError::invalid)?, &params).await?;
         if let QueryResult::Vector(sums) = result
-            && let Some(sum) = sums.first().filter(|_| completeness.complete)
+            && let Some(sum) = sums.first().filter(|_| completeness.supports(Claim::Acknowledged))
         {
             size.lines = size.lines.min(sum.value as u64).max(size.examined);
         }

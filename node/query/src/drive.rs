@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::query::{Query, ScanOrder, Step};
+use logmesh_protocol::query::{Doubt, Query, ScanOrder, Step};
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::announce::Seen;
 use tokio::time::sleep;
@@ -87,7 +87,7 @@ impl Coordinator {
                     }
                     behind.into_iter().for_each(|missing| results.completeness.note_archive(missing));
                     if results.is_cut {
-                        results.completeness.note_unsure(listing::CUT);
+                        results.completeness.note_doubt(Doubt::Unsearched, listing::CUT);
                     }
                     locked_out.note_in(&mut results.completeness);
                     results.note_releases(&self.seen.borrow(), &work);
@@ -141,7 +141,7 @@ impl ScanResults {
             sources.lock().add(range, orders, query.splits(), scope.pacing.moving == Moving::Compares);
         }
         if self.reading.has_moved() {
-            self.completeness.note_unsure(MOVED);
+            self.completeness.note_doubt(Doubt::Duplicates, MOVED);
         }
     }
 }

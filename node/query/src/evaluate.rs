@@ -5,6 +5,7 @@ mod quantiles;
 use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_analysis::needs::sources;
 use logmesh_logql::{self as logql, EvalError, Expr, LogExpr, MergedEntry, Plan, QueryParams, QueryResult, Stream};
 use logmesh_protocol::query::{Completeness, KeptSurveys};
 use logmesh_protocol::time::TimeRange;
@@ -12,6 +13,7 @@ use logmesh_runtime::limits::{Limit, Readers};
 
 use super::completeness::combine;
 use super::coordinate::ScanResults;
+use super::discarded::{Lines, note_sampled_entries};
 use super::error::QueryError;
 use super::passes::{Passes, merged};
 use super::repeated::scan_with_repeated;
@@ -41,11 +43,12 @@ impl QueryService {
         convert: impl FnOnce(QueryResult, Cost) -> T + Send + 'static,
     ) -> Result<Evaluated<T>, QueryError> {
         let plan = limited_plan(&self.limiter.readers(&scope.tenants), expr, params)?;
+        let discarded = self.discarded_in(scope, expr, &plan).await?;
         if !plan.has_quantile() {
-            return self.evaluate_plan(scope, plan, convert).await;
+            return Ok(self.evaluate_plan(scope, plan, convert).await?.doubting(discarded));
         }
         let Evaluated { result: (result, cost), completeness, admitted } =
-            Box::pin(self.evaluate_quantiles(scope, (expr, params), plan)).await?;
+            Box::pin(self.evaluate_quantiles(scope, (expr, params), plan)).await?.doubting(discarded);
         Ok(Evaluated { result: self.run_blocking(move || convert(result, cost)).await?, completeness, admitted })
     }
 
@@ -59,6 +62,17 @@ impl QueryService {
     ) -> Result<(T, Completeness), QueryError> {
         let plan = plan_within(&self.limiter.readers(&scope.tenants), expr, params)?;
         Ok(self.evaluate_plan(scope, plan, |result, _| convert(result)).await?.into_parts())
+    }
+
+    /// Returns the doubts that rules cast on the lines of a plan.
+    pub(super) async fn discarded_in(
+        &self,
+        scope: &Scope,
+        expr: &Expr,
+        plan: &Plan,
+    ) -> Result<Completeness, QueryError> {
+        let Some(part) = plan.part() else { return Ok(Completeness::default()) };
+        self.discarded(scope, Lines::of_plan(sources(expr.clone(), false), part)).await
     }
 
     /// Like [`QueryService::evaluate_with`], for a query that is already planned.
@@ -79,6 +93,7 @@ impl QueryService {
         let (mut completeness, part, own_scope) = (results.completeness.clone(), plan.part().cloned(), scope.clone());
         let merge = move |mut passes: Passes| {
             let result = passes.merge(&plan, |error| failure(&readers, error))?;
+            note_sampled_entries(&result, &mut completeness);
             for results in passes.further {
                 cost.add(&own_scope, &results);
                 combine(&mut completeness, results.completeness);
@@ -167,6 +182,14 @@ impl Sliced for Evaluation {
         let result = passes.merge(plan, |error| failure(&self.readers, error))?;
         self.returned = self.returned.saturating_add(result_len(&result));
         Ok(result)
+    }
+
+    fn logs(&self) -> Vec<LogExpr> {
+        sources(self.expr.clone(), false)
+    }
+
+    fn note_doubts(result: &QueryResult, said: &mut Completeness) {
+        note_sampled_entries(result, said);
     }
 
     fn is_satisfied(&self) -> bool {

@@ -5,9 +5,11 @@ mod earlier;
 use std::collections::BTreeMap;
 
 use logmesh_experiment::{Design, EventList, Names, Report, SHARDS, Units};
-use logmesh_logql::{Budget, FieldScan};
+use logmesh_logql::{Budget, FieldScan, LogExpr};
+use logmesh_protocol::query::Claim;
 use logmesh_protocol::time::TimeRange;
 
+use super::discarded::Lines;
 use super::error::QueryError;
 use super::join::Join;
 use super::service::{Evaluated, QueryService};
@@ -22,6 +24,8 @@ pub struct Experiment {
     pub range: TimeRange,
     /// The scan for the unit, variant and group of exposures, and then that for the unit and value of each outcome.
     pub sources: Vec<FieldScan>,
+    /// The queries of these scans. There is no verdict if rules have discarded their lines.
+    pub logs: Vec<LogExpr>,
     /// Whether exposures have a group.
     pub has_groups: bool,
 }
@@ -38,16 +42,17 @@ impl QueryService {
     pub async fn experiment(
         &self,
         scope: &Scope,
-        Experiment { design, range, sources, has_groups }: Experiment,
+        Experiment { design, range, sources, logs, has_groups }: Experiment,
     ) -> Result<Evaluated<Report>, QueryError> {
+        let discarded = self.discarded(scope, Lines::all(logs, range)).await?;
         let measures = Vec::from_iter(design.outcomes.iter().map(|outcome| outcome.measure));
         let (method, seed) = (Method::Join, rand::random());
         let scan =
             UnitScan { range, sources, measures, seed, first: 0, method, bytes_max: 0, budget: Budget::default() };
         let passes = Passes { scan, names: Names::default(), tally: Tally::default() };
         let Evaluated { result: Passes { tally, .. }, completeness, admitted } =
-            self.join(scope, range, passes).await?;
-        let is_complete = !completeness.has_gap();
+            self.join(scope, range, passes).await?.doubting(discarded);
+        let is_complete = completeness.supports(Claim::Representative);
         let report = move || Report::new(&design, &tally.into_counts(design.outcomes.len(), has_groups, is_complete));
         Ok(Evaluated { result: self.run_blocking(report).await?, completeness, admitted })
     }

@@ -7,9 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use logmesh_api::export::{Batches, Deletions, Hour, Hours, PageHead, Portion, range_of_hour};
 use logmesh_logql::{Expr, LogExpr, Part, QueryParams, plan};
+use logmesh_protocol::query::{Arrival, Claim, Completeness, Forwarded};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::TimeRange;
+use logmesh_runtime::clock::Clock;
+use tokio::time::{Instant, sleep};
 
+use super::discarded::Lines;
 use super::error::QueryError;
 use super::service::{Evaluated, QueryService};
 use super::tenants::Scope;
@@ -25,9 +29,13 @@ impl QueryService {
         range: TimeRange,
         with_others: bool,
     ) -> Result<Hours, QueryError> {
+        let own = Scope { tenants: vec![tenant.to_owned()], ..scope.clone() };
+        check_tenant(scope, tenant)?;
+        let forwarded = self.await_reports(&own, &log, range).await?;
+        let discarded = self.discarded(&own, Lines::all(vec![log.clone()], range)).await?;
         let [first, last] = [range.start, range.end.saturating_sub(Duration::from_nanos(1))].map(Window::of);
         let range = TimeRange { start: range_of_hour(first.0).start, end: last.max(first).end() };
-        let (answers, completeness) = self.export((scope, tenant), log, range, None).await?.into_parts();
+        let (answers, listed) = self.export((scope, tenant), log, range, None).await?.doubting(discarded).into_parts();
         let (next, mut hours) = (answers.iter().filter_map(|answer| answer.next).min(), BTreeMap::<_, Hour>::new());
         for Exported { mut portions, deletions, unread: (of_others, _), .. } in answers {
             portions.retain(|(segment, seqs, _)| with_others || of_others.get(segment) != Some(seqs));
@@ -46,7 +54,7 @@ impl QueryService {
             }
         }
         hours.retain(|window, hour| !hour.portions.is_empty() && next.is_none_or(|next| *window < next));
-        let (complete, warnings) = (completeness.complete, completeness.warnings());
+        let (complete, warnings) = verdict(&Completeness { forwarded, ..listed });
         Ok(Hours { hours: hours.into_values().collect(), next: next.map(|next| next.0), complete, warnings })
     }
 
@@ -60,8 +68,10 @@ impl QueryService {
     ) -> Result<Evaluated<(PageHead, Vec<Bytes>)>, QueryError> {
         let Evaluated { result: answers, completeness, admitted } =
             self.export((scope, tenant), log, range, Some(page)).await?;
-        let mut head =
-            PageHead { complete: completeness.complete, warnings: completeness.warnings(), ..PageHead::default() };
+        // The listing has judged the forwarders.
+        let completeness = Completeness { forwarded: None, ..completeness };
+        let (complete, warnings) = verdict(&completeness);
+        let mut head = PageHead { complete, warnings, ..PageHead::default() };
         let (mut rows, mut marks, mut applied) = (Vec::new(), BTreeMap::new(), Vec::new());
         for answer in answers.into_iter().filter(|answer| !answer.portions.is_empty()) {
             head.found.add(&Batches(answer.portions.into_iter().map(|(segment, seqs, _)| (segment, seqs)).collect()));
@@ -73,6 +83,26 @@ impl QueryService {
         head.deletions = applied.into_iter().reduce(Deletions::merged).unwrap_or_default();
         head.marks = marks.iter().map(|(mark, rows)| format!("{mark:x}:{rows:x},")).collect();
         Ok(Evaluated { result: (head, rows), completeness, admitted })
+    }
+
+    /// Waits until each forwarder has sent the past part of `range`, or one is late.
+    async fn await_reports(
+        &self,
+        scope: &Scope,
+        log: &LogExpr,
+        range: TimeRange,
+    ) -> Result<Option<Forwarded>, QueryError> {
+        let end = range.end.min(Clock::timestamp());
+        let work = Work::Part(self.check_export(log.clone(), TimeRange { start: range.start.min(end), end })?);
+        let deadline = Instant::now() + REPORTS_WAIT_MAX;
+        loop {
+            let horizon = self.horizon.lock().clone();
+            let forwarded = horizon.judge(scope, &work)?.forwarded;
+            if forwarded.as_ref().is_none_or(|it| it.arrival != Arrival::Recent) || Instant::now() >= deadline {
+                return Ok(forwarded);
+            }
+            sleep(REPORTS_PAUSE).await;
+        }
     }
 
     /// Fails unless `log` can be exported.
@@ -100,9 +130,7 @@ impl QueryService {
         range: TimeRange,
         page: Option<PageQuery>,
     ) -> Result<Evaluated<Vec<Exported>>, QueryError> {
-        if !scope.tenants.iter().any(|other| other == tenant) {
-            return Err(QueryError::invalid("parameter tenant: must be one of the tenants of the request"));
-        }
+        check_tenant(scope, tenant)?;
         let query = ExportQuery { part: self.check_export(log, range)?, tenant: tenant.to_owned(), page };
         let exported = |outcome| if let Outcome::Export(exported) = outcome { Some(exported) } else { None };
         self.scan_and_merge(scope, Work::Export(Box::new(query)), move |all| {
@@ -119,3 +147,19 @@ impl PageQuery {
         text.split_terminator(',').map(|pair| pair.split_once(':').and_then(parse)).collect()
     }
 }
+
+fn check_tenant(scope: &Scope, tenant: &str) -> Result<(), QueryError> {
+    if !scope.tenants.iter().any(|other| other == tenant) {
+        return Err(QueryError::invalid("parameter tenant: must be one of the tenants of the request"));
+    }
+    Ok(())
+}
+
+/// Returns whether an export may call itself complete, and its warnings.
+fn verdict(said: &Completeness) -> (bool, Vec<String>) {
+    (said.supports(Claim::Exported), said.doubts().into_iter().map(|(_, sentence)| sentence).collect())
+}
+
+/// Maximum wait for the reports of forwarders. It exceeds the largest `forward.report_interval`.
+const REPORTS_WAIT_MAX: Duration = Duration::from_secs(75);
+const REPORTS_PAUSE: Duration = Duration::from_millis(250);

@@ -1,7 +1,7 @@
 //! Reads fewer lines if they are too large for one result. This is for samples, whose size no user has chosen.
 
 use logmesh_logql::{ENTRIES_BYTES_MAX, EvalError, LogExpr, QueryParams, Stream};
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Completeness, Doubt};
 
 use super::admit::NoMemory;
 use super::error::QueryError;
@@ -46,7 +46,8 @@ pub async fn fitting<T, F: Future<Output = Result<T, QueryError>>>(
 /// Adds a warning if a sample has a lower `limit` than was `wanted`.
 pub(super) fn note_sample(completeness: &mut Completeness, limit: u32, wanted: u32) {
     if limit < wanted {
-        completeness.notices.insert(format!("the lines are large, so only the newest {limit} were examined"));
+        completeness
+            .note_doubt(Doubt::Shortened, format!("the lines are large, so only the newest {limit} were examined"));
     }
 }
 

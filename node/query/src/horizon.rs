@@ -6,7 +6,7 @@ use logmesh_api::hosts::{ALL_TENANTS, RECENT, RESTORED, includes};
 use logmesh_api::problems::to_the_second;
 use logmesh_logql::parse_selector;
 use logmesh_protocol::forwarding::{Cause, Lack};
-use logmesh_protocol::query::{Arrival, Completeness, Forwarded};
+use logmesh_protocol::query::{Arrival, Completeness, Doubt, Forwarded};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
 use super::error::QueryError;
@@ -59,7 +59,7 @@ impl Horizon {
         let mut said = Completeness::default();
         match self {
             Self::Members => {}
-            Self::OwnHost => _ = said.notices.insert(OWN_HOST.to_owned()),
+            Self::OwnHost => said.note_doubt(Doubt::OwnHost, OWN_HOST),
             Self::Forwarders(lateness) => said.forwarded = lateness.judge(scope, work),
         }
         match said.forwarded.as_ref().map(|forwarded| forwarded.arrival).filter(|_| scope.awaits_forwarders) {

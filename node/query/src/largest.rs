@@ -72,7 +72,8 @@ impl QueryService {
             };
             Largest { result, cost, is_partial }
         };
-        self.evaluate_plan(scope, plan, convert).await
+        let discarded = self.discarded_in(scope, expr, &plan).await?;
+        Ok(self.evaluate_plan(scope, plan, convert).await?.doubting(discarded))
     }
 
     /// Returns as many values of `label` in the newest lines of `aggregation` as a query can return series for.

@@ -8,12 +8,13 @@ use logmesh_analysis::needs::{Need, needs, sources};
 use logmesh_api::matching::{MatchState, Matching};
 use logmesh_api::wording::human_duration;
 use logmesh_logql::{LogExpr, QueryParams, Stage, parse_request};
+use logmesh_protocol::query::Claim;
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::clock::Clock;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::completeness::require_complete;
+use super::completeness::require;
 use super::error::QueryError;
 use super::overview::StreamSet;
 use super::service::QueryService;
@@ -125,7 +126,7 @@ impl QueryService {
     async fn has_line(&self, scope: &Scope, query: &LogExpr, range: TimeRange) -> Result<bool, QueryError> {
         let params = QueryParams { limit: 1, ..QueryParams::range(range.start, range.end, Duration::ZERO) };
         let (streams, completeness) = self.read_streams(scope, query.clone(), &params).await?;
-        if streams.is_empty() { require_complete(&completeness).map(|()| false) } else { Ok(true) }
+        if streams.is_empty() { require(&completeness, Claim::Acknowledged).map(|()| false) } else { Ok(true) }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Says when a node of an older release has run a query with words or `fields`. It accepts these, but finds fewer lines.
 
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Completeness, Doubt};
 use logmesh_runtime::announce::{Seen, WORDS};
 
 use super::wire::Work;
@@ -19,7 +19,7 @@ pub(super) fn has_node_before(seen: &Seen, version: u8) -> bool {
 /// Marks the answer to `work` as incomplete, if it has words or `fields` and such a node `has_read` for it.
 pub(super) fn note_older_readers(seen: &Seen, work: &Work, has_read: impl Fn(NodeId) -> bool, said: &mut Completeness) {
     if older_readers(seen).any(has_read) && work.has_additions() {
-        said.note_unsure(OLDER_READERS);
+        said.note_doubt(Doubt::Unsearched, OLDER_READERS);
     }
 }
 

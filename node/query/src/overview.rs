@@ -8,7 +8,9 @@ use logmesh_logql::{self as logql, Expr, LogExpr, QueryParams, Stage, json_strin
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::TimeRange;
 
+use super::completeness::combine;
 use super::coordinate::ScanResults;
+use super::discarded::Lines;
 use super::error::QueryError;
 use super::evaluate::streams_of;
 use super::fields::FieldTable;
@@ -71,7 +73,8 @@ impl QueryService {
             _ => Vec::new(),
         };
         let merge = move |outcomes: Vec<Outcome>| Ok(merge_patterns(outcomes.into_iter().flat_map(parts_of).collect()));
-        self.scan_and_merge(scope, Work::Patterns(query.with_levels()), merge).await
+        let discarded = self.discarded(scope, Lines::of_text(&query.query, query.range)).await?;
+        Ok(self.scan_and_merge(scope, Work::Patterns(query.with_levels()), merge).await?.doubting(discarded))
     }
 
     /// Returns the fields of the lines that a log query returns. Examines fewer lines if they are too large.
@@ -112,6 +115,9 @@ impl QueryService {
     pub(super) async fn sample(&self, scope: &Scope, sets: [LineSet; 2]) -> Result<Evaluated<Samples>, QueryError> {
         let work = |limit| Work::Compare(Comparison { sets: sets.clone(), limit });
         let samples_of = |outcome| if let Outcome::Samples(samples) = outcome { Some(samples) } else { None };
+        let [selection, baseline] = sets.each_ref().map(|set| Lines::of_text(&set.query, set.range));
+        let mut discarded = self.discarded(scope, selection).await?;
+        combine(&mut discarded, self.discarded(scope, baseline).await?);
         let mut results = self.scan_counted(scope, work(SampleLimit::first(self.live_nodes()))).await?;
         let mut scans = 1;
         let samples = loop {
@@ -124,7 +130,8 @@ impl QueryService {
             results = self.scan(scope, work(limit)).await?;
             scans += 1;
         };
-        Ok(Evaluated { result: samples, completeness: results.completeness, admitted: results.admitted })
+        Ok(Evaluated { result: samples, completeness: results.completeness, admitted: results.admitted }
+            .doubting(discarded))
     }
 
     async fn list(&self, scope: &Scope, set: StreamSet, list: Listing) -> Result<ScanResults, QueryError> {

@@ -8,8 +8,10 @@ use logmesh_experiment::quality::{CaseList, CaseNames, Cases, Plan, Question, Re
 use logmesh_logql::{
     Budget, ERROR, ERROR_DETAILS, Extraction, FieldScan, LabelPick, LogExpr, Stage, class_spelling, label_of,
 };
+use logmesh_protocol::query::Claim;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
+use super::discarded::Lines;
 use super::error::QueryError;
 use super::join::Join;
 use super::service::{Evaluated, QueryService};
@@ -40,14 +42,17 @@ impl QueryService {
         let wide = TimeRange { start: range.start.saturating_sub(EARLY_MAX), end: now.max(range.end) };
         let outcomes = self.log_query(scope, wide, ("outcome", &question.outcome)).await?;
         let sources = sources(&question, (predictions, range), (&outcomes, wide))?;
+        let of_predictions = self.discarded(scope, Lines::all(vec![predictions.clone()], range)).await?;
+        let of_outcomes =
+            self.discarded(scope, Lines::all(vec![outcomes], TimeRange { end: wide.end, ..range })).await?;
         let (start, end) = (range.start.as_nanos(), range.end.as_nanos());
         let (plan, names) = Plan::new(&question, start..end, rand::random()).map_err(QueryError::invalid)?;
         let (budget, lists) = (Budget::default(), names.lists());
         let scan = CaseScan { range: wide, sources, plan, names: lists, first: 0, joins: false, bytes_max: 0, budget };
         let passes = Passes { scan, names, read: Read::default(), tally: Tally::default() };
         let Evaluated { result: Passes { names, read, tally, .. }, completeness, admitted } =
-            self.join(scope, wide, passes).await?;
-        let is_complete = !completeness.has_gap();
+            self.join(scope, wide, passes).await?.doubting(of_predictions).doubting(of_outcomes);
+        let is_complete = completeness.supports(Claim::Representative);
         let report = move || Report::new((&question, &plan), tally, &read, &names.lists(), is_complete);
         let [start, end] = [start, end].map(|nanos| nanos / 1_000_000_000);
         Ok(Evaluated { result: Report { start, end, ..self.run_blocking(report).await? }, completeness, admitted })

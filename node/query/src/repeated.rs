@@ -17,7 +17,7 @@ use logmesh_api::explain::Explanation;
 use logmesh_logql::{Part, Partial, Repeated, Source};
 use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::member::MemberRow;
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Completeness, Doubt};
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::announce::FOOTPRINTS;
@@ -158,11 +158,11 @@ struct Found {
 impl Found {
     fn warn(&self, sharing: &Sharing, said: &mut Completeness) {
         match self.searched {
-            Searched::TooManyRepeated => said.note_unsure(TOO_MANY_REPEATED),
+            Searched::TooManyRepeated => said.note_doubt(Doubt::Duplicates, TOO_MANY_REPEATED),
             Searched::All | Searched::TooManyEntries if self.has_failed && sharing.is_possible() => {
-                said.note_unsure(NOT_COMPARED)
+                said.note_doubt(Doubt::Duplicates, NOT_COMPARED)
             }
-            Searched::TooManyEntries => said.note_unsure(TOO_MANY_ENTRIES),
+            Searched::TooManyEntries => said.note_doubt(Doubt::Duplicates, TOO_MANY_ENTRIES),
             Searched::All => {}
         }
     }

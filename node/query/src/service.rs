@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use logmesh_api::explain::Explanation;
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Completeness, Doubt};
 use logmesh_runtime::config::Config;
 use logmesh_runtime::limits::{Limit, Limiter};
 use logmesh_runtime::mesh::Join;
@@ -19,6 +19,7 @@ use super::admit::Admitted;
 use super::compared::{Comparisons, KnownSlots};
 use super::completeness::{combine, name_missing};
 use super::coordinate::{Coordinator, ScanResults};
+use super::discards::Discards;
 use super::error::QueryError;
 use super::horizon::Horizon;
 use super::local::CancelOnDrop;
@@ -46,7 +47,8 @@ pub struct QueryService {
     pub(super) known_slots: KnownSlots,
     pub(super) unshared: Unshared,
     pub(super) answers: Answers,
-    horizon: Mutex<Arc<Horizon>>,
+    pub(super) discards: Discards,
+    pub(super) horizon: Mutex<Arc<Horizon>>,
 }
 
 /// The result of a query.
@@ -99,6 +101,7 @@ impl QueryService {
             known_slots: KnownSlots::default(),
             unshared: Unshared::default(),
             answers: Answers::default(),
+            discards: Discards::default(),
             horizon: Mutex::default(),
         }
     }
@@ -175,7 +178,9 @@ impl QueryService {
         self.limiter.readers(&scope.tenants).check_scanned(results.read.bytes)?;
         combine(&mut results.completeness, of_forwarders);
         name_missing(&mut results.completeness, &self.coordinator.seen.borrow());
-        results.completeness.notices.extend(self.policies.retention().warnings(&scope.tenants, range));
+        for sentence in self.policies.retention().warnings(&scope.tenants, range) {
+            results.completeness.note_doubt(Doubt::Evicted, sentence);
+        }
         if let Join::Unanswered(_) | Join::Refused(_) = join {
             results.completeness.note_unjoined(join.unready().unwrap_or_default());
         }
@@ -212,6 +217,12 @@ impl QueryService {
 }
 
 impl<T> Evaluated<T> {
+    /// Adds further doubts.
+    pub(super) fn doubting(mut self, doubts: Completeness) -> Self {
+        combine(&mut self.completeness, doubts);
+        self
+    }
+
     /// Returns the result and its completeness, and lets the next query run.
     pub fn into_parts(self) -> (T, Completeness) {
         (self.result, self.completeness)

@@ -6,17 +6,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use logmesh_logql::{Direction, Plan};
+use logmesh_logql::{Direction, LogExpr, Plan};
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::query::{Completeness, KeptSurveys};
+use logmesh_protocol::query::{Claim, Completeness, KeptSurveys};
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::limits::Readers;
 use tokio::time::{Instant, timeout_at};
 
 use super::admit::Admitted;
-use super::completeness::{combine, require_complete};
+use super::completeness::{combine, require};
 use super::coordinate::ScanResults;
+use super::discarded::{Lines, is_sampled};
 use super::error::QueryError;
 use super::pacing::Awaited;
 use super::passes::Passes;
@@ -53,6 +54,12 @@ pub trait Sliced: Send + Sync + 'static {
 
     /// Merges the results of all nodes for a slice.
     fn add(&mut self, plan: &Plan, passes: &mut Passes) -> Result<Self::Output, QueryError>;
+
+    /// Returns the queries for the lines that it reads.
+    fn logs(&self) -> Vec<LogExpr>;
+
+    /// Notes the doubts that the result of a slice shows.
+    fn note_doubts(_result: &Self::Output, _said: &mut Completeness) {}
 
     /// Returns whether nodes may leave out groups for further passes. Otherwise, a scan with too many fails.
     fn takes_passes(&self) -> bool {
@@ -178,6 +185,10 @@ impl<Q: Sliced> Slices<Q> {
     ) -> Result<(T, Option<Self>), QueryError> {
         let (service, slice, begun) = (self.service.clone(), self.cursor.next(), Instant::now());
         let plan = self.query.plan(slice)?;
+        if let Some(part) = plan.part().filter(|_| !is_sampled(&self.progress.completeness)) {
+            let discarded = service.discarded(&self.scope, Lines::of_plan(self.query.logs(), part)).await?;
+            combine(&mut self.progress.completeness, discarded);
+        }
         let (repeated, results) = match self.scan(&plan).await {
             Ok(scanned) => scanned,
             Err(error) => {
@@ -191,6 +202,7 @@ impl<Q: Sliced> Slices<Q> {
         let (scope, part) = (self.scope.clone(), plan.part().cloned());
         let merge = move |mut passes: Passes| {
             let result = self.query.add(&plan, &mut passes)?;
+            Q::note_doubts(&result, &mut self.progress.completeness);
             passes.further.iter().try_for_each(|results| self.add_scan(results))?;
             Ok(self.finish(result, passes.admitted, convert))
         };
@@ -221,7 +233,7 @@ impl<Q: Sliced> Slices<Q> {
         self.progress.cost.add(&self.scope, results);
         combine(&mut self.progress.completeness, results.completeness.clone());
         self.readers.check_scanned(self.scanned_bytes)?;
-        if self.is_strict { require_complete(&self.progress.completeness) } else { Ok(()) }
+        if self.is_strict { require(&self.progress.completeness, Claim::Acknowledged) } else { Ok(()) }
     }
 
     fn finish<T>(

@@ -1,10 +1,10 @@
 //! Writes why an answer is incomplete: as sentences for people, and as fields for programs.
 
-use logmesh_protocol::query::{Arrival, Completeness, MissingFrom, Reason};
+use logmesh_protocol::query::{Arrival, Claim, Completeness, MissingFrom, Reason};
 use logmesh_runtime::clock::rfc3339;
 use serde_json::{Map, Value, json};
 
-/// Returns the fields `warnings`, `missing` and `late_forwarders`, unless they are empty. `forwarders` repeats the header
+/// Returns the fields `doubts`, `warnings`, `missing` and `late_forwarders`, unless they are empty. `forwarders` repeats the header
 /// for answers in parts, unless it is `complete`.
 pub(super) fn fields(completeness: &Completeness) -> Map<String, Value> {
     let unjoined = completeness.unjoined.iter().map(|message| json!({ "reason": "unjoined", "message": message }));
@@ -15,7 +15,10 @@ pub(super) fn fields(completeness: &Completeness) -> Map<String, Value> {
     let late = completeness.forwarded.iter().flat_map(|forwarded| &forwarded.named);
     let late = late.map(|(host, (_, until))| json!({ "host": host, "included_until": until.map(rfc3339) })).collect();
     let warnings = completeness.warnings().into_iter().map(Value::from).collect();
-    let lists = [("late_forwarders", late), ("missing", missing), ("warnings", warnings)];
+    let doubts = completeness.doubts().into_iter().map(|(doubt, message)| {
+        json!({ "reason": doubt.word(), "gap": doubt.prevents(Claim::Representative), "message": message })
+    });
+    let lists = [("doubts", doubts.collect()), ("late_forwarders", late), ("missing", missing), ("warnings", warnings)];
     let lists = lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(name, list)| (name, list.into()));
     let arrival = completeness.forwarded.as_ref().map(|it| it.arrival).filter(|arrival| *arrival != Arrival::Complete);
     let arrival = arrival.map(|arrival| ("forwarders", arrival.word().into()));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use logmesh_access::{Auth, Oidc, Token, TokenFiles};
 use logmesh_admin::Services;
+use logmesh_admin::changes::discards;
 use logmesh_admin::transfers::Transfers;
 use logmesh_alerts::watchdog::Trends;
 use logmesh_intake::Intake;
@@ -95,7 +96,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let forwarding = config.is_forwarder().then(|| Arc::new(Forwarding::new(config.forward.disk_max)));
     let watched = || (state.subscribe(), deleted.clone());
     let audit = AuditTrail::start(&jobs, config.own.name.clone(), mesh.clone(), policies.clone(), watched());
-    let queries = Arc::new(QueryService::new(coordinator, &policies, &joined, &metrics, &config));
+    let queries = Arc::new(QueryService::new(coordinator, &policies, &joined, &metrics, &config).with_rules(discards));
     let history = super::alerts::start_history(&jobs, &config, &mesh, &policies, watched());
     let app = Arc::new(App {
         auth: auth.map(|(admin, files, oidc)| Auth::new(&admin, files, oidc, audit.recorder.clone())),

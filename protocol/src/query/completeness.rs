@@ -5,12 +5,13 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::doubt::{Claim, Doubt};
 use super::plan::{Known, Standing};
 use crate::id::NodeId;
 use crate::member::MemberRow;
 use crate::time::Timestamp;
 
-/// How complete an answer is.
+/// All doubts about an answer. [`Completeness::supports`] says what may be concluded from it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Completeness {
     /// Whether the answer contains every record that any node had acknowledged before the query began.
@@ -22,9 +23,8 @@ pub struct Completeness {
     pub unjoined: Option<String>,
     /// Why records of the archive may be missing. At most 20 reasons, and one that says that there are more.
     pub archive: BTreeSet<MissingInArchive>,
-    /// Further warnings, which need not make an answer incomplete, such as one for each retention class whose budget has
-    /// deleted records in the range of the query.
-    pub notices: BTreeSet<String>,
+    /// The sentences about all further doubts. [`Completeness::note_doubt`] adds one.
+    pub notices: BTreeMap<String, Doubt>,
     /// How far the records of forwarders have arrived; none if the mesh has no forwarders. It does not affect `complete`.
     #[serde(skip)]
     pub forwarded: Option<Forwarded>,
@@ -89,9 +89,23 @@ impl Forwarded {
 }
 
 impl Completeness {
-    /// Tells whether records may be missing, also those of a late forwarder. No verdict may rest on such an answer.
-    pub fn has_gap(&self) -> bool {
-        !self.complete || self.forwarded.as_ref().is_some_and(|forwarded| forwarded.arrival == Arrival::Late)
+    /// Tells whether no doubt prevents `claim`.
+    pub fn supports(&self, claim: Claim) -> bool {
+        self.complete && self.objections(claim).is_empty()
+    }
+
+    /// Returns the sentences about the doubts that prevent `claim`.
+    pub fn objections(&self, claim: Claim) -> Vec<String> {
+        self.doubts().into_iter().filter(|(doubt, _)| doubt.prevents(claim)).map(|(_, sentence)| sentence).collect()
+    }
+
+    /// Forgets the missing nodes if the answer has all that they acknowledged before `time`. Other doubts stay.
+    pub fn excuse_nodes_after(&mut self, time: Timestamp) {
+        let is_included = |node: &MissingFrom| node.at_least_batches == 0 && node.included_until >= Some(time);
+        if !self.missing.is_empty() && self.missing.iter().all(is_included) {
+            self.missing.clear();
+            self.complete = self.objections(Claim::Acknowledged).is_empty();
+        }
     }
 
     /// Notes that the coordinator has not joined its mesh, and why.
@@ -100,10 +114,10 @@ impl Completeness {
         self.unjoined = Some(reason);
     }
 
-    /// Notes that the answer may be wrong for a reason that concerns no single node.
-    pub fn note_unsure(&mut self, reason: &str) {
-        self.complete = false;
-        self.notices.insert(reason.to_owned());
+    /// Notes a doubt that concerns no single node.
+    pub fn note_doubt(&mut self, doubt: Doubt, sentence: impl Into<String>) {
+        self.complete &= !doubt.prevents(Claim::Acknowledged);
+        self.notices.insert(sentence.into(), doubt);
     }
 
     /// Adds a failure that the plan did not foresee. The failed node may have been scanning batches of any other node,
@@ -129,7 +143,7 @@ impl Completeness {
         missing.at_least_batches = missing.at_least_batches.saturating_sub(count);
         if missing.at_least_batches == 0 && missing.reason == Reason::Unreadable {
             self.missing.remove(at);
-            self.complete = self.missing.is_empty() && self.unjoined.is_none() && self.archive.is_empty();
+            self.complete = self.objections(Claim::Acknowledged).is_empty();
         }
     }
 
@@ -147,15 +161,30 @@ impl Completeness {
         }
     }
 
-    /// Returns one sentence for each reason why records may be missing. Names at most 100 nodes.
+    /// Returns the sentences about all doubts, except the usual one about the last seconds of forwarders.
     pub fn warnings(&self) -> Vec<String> {
-        let further = self.missing.len().saturating_sub(NAMED_MAX);
+        let unusual = self.doubts().into_iter().filter(|(doubt, _)| *doubt != Doubt::RecentForwarder);
+        unusual.map(|(_, sentence)| sentence).collect()
+    }
+
+    /// Returns all doubts, each with a sentence. Names at most 100 nodes.
+    pub fn doubts(&self) -> Vec<(Doubt, String)> {
+        let Self { complete: _, names: _, missing, unjoined, archive, notices, forwarded } = self;
+        let further = missing.len().saturating_sub(NAMED_MAX);
         let further =
             (further > 0).then(|| format!("records of {further} more nodes may be missing; see `logmesh status`"));
-        let missing = self.missing.iter().take(NAMED_MAX).map(|missing| self.warning(missing)).chain(further);
-        let archive = self.archive.iter().map(|missing| missing.message.clone());
-        let others = self.forwarded.iter().flat_map(Forwarded::warnings).chain(self.notices.iter().cloned());
-        self.unjoined.iter().cloned().chain(missing).chain(archive).chain(others).collect()
+        let missing = missing.iter().take(NAMED_MAX).map(|missing| self.warning(missing)).chain(further);
+        let mut all = Vec::from_iter(unjoined.iter().cloned().chain(missing).map(|text| (Doubt::Member, text)));
+        all.extend(archive.iter().map(|missing| (Doubt::Archive, missing.message.clone())));
+        if let Some(forwarded) = forwarded {
+            match forwarded.arrival {
+                Arrival::Complete => {}
+                Arrival::Recent => all.push((Doubt::RecentForwarder, RECENT.to_owned())),
+                Arrival::Late => all.extend(forwarded.warnings().map(|text| (Doubt::LateForwarder, text))),
+            }
+        }
+        all.extend(notices.iter().map(|(text, doubt)| (*doubt, text.clone())));
+        all
     }
 }
 
@@ -166,7 +195,7 @@ impl Default for Completeness {
             missing: Vec::new(),
             unjoined: None,
             archive: BTreeSet::new(),
-            notices: BTreeSet::new(),
+            notices: BTreeMap::new(),
             forwarded: None,
             names: BTreeMap::new(),
         }
@@ -340,5 +369,6 @@ impl fmt::Display for Utc {
 
 /// Maximum number of nodes that the warnings of an answer name.
 const NAMED_MAX: usize = 100;
+const RECENT: &str = "the latest records of forwarders may still be on the way";
 /// Maximum number of faults of the archive that an answer names.
 const ARCHIVE_REASONS_MAX: usize = 20;

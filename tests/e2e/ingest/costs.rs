@@ -197,7 +197,7 @@ fn costs_are_counted_for_the_mesh_and_say_what_is_not_known() {
     assert!(said.starts_with("incomplete: ") && said.contains("copies: unknown, because the node is away"), "{said}");
 }
 
-fn at_once(lines: impl IntoIterator<Item = impl AsRef<str>>) -> Value {
+pub(crate) fn at_once(lines: impl IntoIterator<Item = impl AsRef<str>>) -> Value {
     (now_nanos() - HOUR / 60..).zip(lines).map(|(time, line)| json!([time.to_string(), line.as_ref()])).collect()
 }
 

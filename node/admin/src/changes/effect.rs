@@ -18,6 +18,8 @@ struct Harm {
     notes: Vec<String>,
     /// Counts the records that the change concerns.
     survey: Option<Survey>,
+    /// The survey finds those that need its records.
+    readers: rule::SharedReaders,
     /// See [`Effect::deleted_bytes`].
     deleted_bytes: Option<u64>,
 }
@@ -49,12 +51,13 @@ pub(super) async fn of(services: &Services, change: &Change, depth: Depth) -> Re
             effect.notes.splice(..0, rule::explain(services, name, text, &surveyed).await);
         }
         (effect.impact, effect.warnings) = (Some(surveyed.impact), surveyed.warnings);
+        effect.warnings.extend(harm.readers.lock().warnings());
     }
     Ok(effect)
 }
 
 impl Harm {
     fn new(note: impl Into<String>, survey: Option<Survey>) -> Self {
-        Self { is_possible: true, notes: vec![note.into()], survey, deleted_bytes: None }
+        Self { is_possible: true, notes: vec![note.into()], survey, ..Self::default() }
     }
 }

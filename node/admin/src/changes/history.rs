@@ -99,7 +99,13 @@ impl<'a> History<'a> {
         self.records.iter().skip(RECORDS_MAX - 1).map(|(key, _)| *key).collect()
     }
 
-    fn kept(&self) -> impl Iterator<Item = &Record> {
+    /// Returns the time before which changes may be forgotten.
+    pub(super) fn forgotten_before(&self) -> Option<Timestamp> {
+        self.records.get(RECORDS_MAX - 1).map(|(_, record)| record.time)
+    }
+
+    /// Returns the records, the newest first.
+    pub(super) fn kept(&self) -> impl Iterator<Item = &Record> {
         self.records.iter().take(RECORDS_MAX).map(|(_, record)| record)
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use logmesh_api::changes::{Impact, TenantImpact};
 use logmesh_logql::{LogExpr, MatchOp, Matcher, QueryParams, Selector, Stream, StreamMatcher};
+use logmesh_protocol::query::Claim;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::retention::used_classes;
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -63,8 +64,8 @@ pub(super) enum Criterion {
 
 /// Takes a tenant and its streams. Returns the number of affected records of each stream.
 pub(super) type StreamTest = dyn Fn(&str, &[StreamVolume]) -> Vec<u64> + Send + Sync;
-/// Returns the affected lines of a stream, as they may be shown.
-pub(super) type LineTest = dyn Fn(&Stream) -> Vec<String> + Send + Sync;
+/// Takes a tenant and a stream. Returns the affected lines, as they may be shown.
+pub(super) type LineTest = dyn Fn(&str, &Stream) -> Vec<String> + Send + Sync;
 
 /// The amount of records in a stream.
 pub(super) struct StreamVolume {
@@ -187,10 +188,7 @@ impl Run<'_> {
         let step = matches!(survey.criterion, Criterion::Rates(_)).then_some(STEP);
         let query = VolumeQuery { range, selector: None, step, grouping: Grouping::Streams };
         let (series, completeness) = services.queries.volume(&scope, query).await?.into_parts();
-        self.warnings.extend(completeness.archive.first().map(|missing| missing.message.clone()));
-        if !completeness.missing.is_empty() || completeness.unjoined.is_some() {
-            self.warnings.insert("some nodes are away, so their newest records may not be counted".to_owned());
-        }
+        self.warnings.extend(completeness.objections(Claim::Settled).into_iter().take(DOUBTS_MAX));
         let mut streams: Vec<_> =
             series.into_iter().map(|one| StreamVolume { labels: Labels::new(one.group), cells: one.cells }).collect();
         let (tenant, records) = (tenant.to_owned(), streams.iter().map(StreamVolume::records).sum());
@@ -230,8 +228,9 @@ impl Run<'_> {
             page_lines = limit;
             let times = || page.iter().flat_map(|stream| &stream.entries).map(|entry| entry.timestamp);
             let (lines, oldest, test) = (times().count() as u64, times().min(), test.clone());
-            let found =
-                self.services.queries.run_blocking(move || page.iter().flat_map(&*test).collect::<Vec<_>>()).await?;
+            let tenant = impact.tenant.clone();
+            let find = move || Vec::from_iter(page.iter().flat_map(|stream| test(&tenant, stream)));
+            let found = self.services.queries.run_blocking(find).await?;
             impact.affected += found.len() as u64;
             impact.examples.extend(found.iter().take(EXAMPLES_MAX - impact.examples.len()).map(|line| shortened(line)));
             (read, range.end) = (read + lines, oldest.unwrap_or(range.start));
@@ -308,6 +307,8 @@ const PAGE_LINES: u32 = 2000;
 const RECENT_LINES_MAX: u64 = 10_000;
 /// Maximum lines of a tenant that are read if all records are examined.
 const LINES_MAX: u64 = 200_000;
+/// Maximum doubts about the records of a tenant that are reported.
+const DOUBTS_MAX: usize = 3;
 /// Maximum examples for each tenant.
 const EXAMPLES_MAX: usize = 3;
 /// Maximum characters of an example.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use logmesh_analysis::compare::{Choice, DriftOptions, Finding, LARGE, LineSet, Parameter, Repetition, Unmatched};
 use logmesh_api::wording::describe;
 use logmesh_logql::LogExpr;
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Claim, Completeness};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_query::{Against, QueryError};
 
@@ -106,7 +106,7 @@ impl Difference {
         let option = if self.saved.is_some() { "--unit of the baseline" } else { UNIT };
         let all = with_advice(all, drift.report.repetition.as_ref(), option);
         // The lines of a missing node may have the field.
-        let unmatched = if completeness.has_gap() { &[] } else { &drift.report.unmatched[..] };
+        let unmatched = if completeness.supports(Claim::Settled) { &drift.report.unmatched[..] } else { &[] };
         Ok((with_unmatched(all, unmatched)?, completeness))
     }
 

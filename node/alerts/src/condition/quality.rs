@@ -5,6 +5,7 @@ use std::time::Duration;
 use logmesh_experiment::Verdict;
 use logmesh_experiment::quality::{Check, Question};
 use logmesh_logql::{LogExpr, parse_duration};
+use logmesh_protocol::query::Claim;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_query::QueryError;
 
@@ -57,8 +58,9 @@ impl Quality {
         let failed = report.checks.iter().filter(|check| check.verdict == Verdict::Fail);
         let series = Vec::from_iter(failed.take(ALERTS_MAX).map(alert));
         if series.is_empty() {
-            if completeness.has_gap() {
-                return Err(QueryError::Incomplete(completeness.warnings()));
+            logmesh_query::require(&completeness, Claim::Settled)?;
+            if let Some(objection) = completeness.objections(Claim::Representative).first() {
+                return Err(QueryError::Invalid(format!("No verdict: {objection}.")));
             }
             match report.checks.iter().find(|check| !check.looks_met) {
                 Some(check) => return Err(QueryError::Invalid(format!("No verdict: {}.", check.text))),

@@ -53,7 +53,7 @@ impl Periods {
 
     /// Applies the series of successive times, at least one. Returns the last time, or why the rule cannot go on.
     pub(super) fn add(&self, results: impl Iterator<Item = (Timestamp, Vec<Observed>)>) -> Result<Timestamp, String> {
-        let (found, answers, names) = (&mut *self.found.lock(), &Answers::default(), &BTreeMap::new());
+        let (found, answers) = (&mut *self.found.lock(), &Answers::default());
         let mut last = Timestamp::MIN;
         for (at, series) in results {
             // Records that are missing now were probably there at that time, so nothing waits for them.
@@ -64,7 +64,6 @@ impl Periods {
                 gap_max: Duration::ZERO,
                 external_url: "",
                 answers,
-                names,
                 usage: &self.budget.usage.next(),
             };
             let stopped = |why: String| format!("the test has stopped at {}: {why}", to_the_second(at));

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use logmesh_logql::{QueryParams, parse_request};
 use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::announce::Seen;
 use logmesh_runtime::config::AlertSettings;
 use tokio::time::{Instant, timeout_at};
 
@@ -24,7 +23,6 @@ struct Input {
     observation: Observation,
     answers: Answers,
     settings: AlertSettings,
-    seen: Arc<Seen>,
     usage: Arc<Usage>,
 }
 
@@ -82,9 +80,9 @@ async fn step(
     observation: Observation,
     state: &mut RuleState,
 ) -> Result<Vec<Change>, StepError> {
-    let (settings, seen) = (turn.ruler.parts.settings.clone(), turn.ruler.parts.seen.borrow().clone());
+    let settings = turn.ruler.parts.settings.clone();
     let mut input =
-        Input { group: turn.group.clone(), index, at, observation, answers: Answers::default(), settings, seen, usage };
+        Input { group: turn.group.clone(), index, at, observation, answers: Answers::default(), settings, usage };
     if input.observation.series.is_empty() {
         return input.step(state);
     }
@@ -140,7 +138,6 @@ impl Input {
             gap_max: self.settings.gap_max,
             external_url: &self.settings.external_url,
             answers: &self.answers,
-            names: &self.seen.names,
             usage: &self.usage,
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use logmesh_logql::{Expr, QueryParams, QueryResult};
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::Claim;
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{QueryError, Quoted, Scope};
 use logmesh_runtime::clock::Clock;
@@ -99,7 +99,9 @@ impl<'a> Evaluation<'a> {
         loop {
             let result = self.observe_once(index, at).await;
             let until = match &result {
-                Ok(observation) if !observation.completeness.complete && may_wait => self.patient_until,
+                Ok(observation) if !observation.completeness.supports(Claim::Acknowledged) && may_wait => {
+                    self.patient_until
+                }
                 Err(Failure::Passing(_)) => self.began + RETRYING_MAX,
                 Ok(_) | Err(Failure::Postponed | Failure::Lasting(_)) => return result,
             };
@@ -124,9 +126,7 @@ impl<'a> Evaluation<'a> {
         let why = || format!("the group took longer than {turn_max:?}; split it, or make its queries cheaper");
         let result = timeout_at(self.began + turn_max - TURN_MARGIN, self.admitted(observed)).await;
         let mut observation = result.map_err(|_| Failure::Lasting(why()))??;
-        if has_all_records(&observation.completeness, at.saturating_add(self.ruler.parts.settings.late_max)) {
-            observation.completeness = Completeness::default();
-        }
+        observation.completeness.excuse_nodes_after(at.saturating_add(self.ruler.parts.settings.late_max));
         Ok(observation)
     }
 
@@ -170,13 +170,6 @@ pub(super) async fn concurrently<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
 /// Returns the time from `earlier` to `later`, or zero.
 pub(super) fn between(earlier: Timestamp, later: Timestamp) -> Duration {
     Duration::from_nanos(later.as_nanos().saturating_sub(earlier.as_nanos()).try_into().unwrap_or(0))
-}
-
-/// Returns whether an answer has all records that were acknowledged before `time`, even if nodes have left since.
-fn has_all_records(completeness: &Completeness, time: Timestamp) -> bool {
-    let Completeness { missing, unjoined, archive, .. } = completeness;
-    let is_included = missing.iter().all(|node| node.at_least_batches == 0 && node.included_until >= Some(time));
-    unjoined.is_none() && archive.is_empty() && !missing.is_empty() && is_included
 }
 
 /// Maximum rules of a group, or alerts of a rule, whose queries run at a time.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use logmesh_logql::SeriesLabels;
+use logmesh_protocol::query::Claim;
 use logmesh_protocol::time::Timestamp;
 use tokio::time::Instant;
 
@@ -54,7 +55,7 @@ async fn samples_at(
             Ok(observation) => {
                 // A sample cannot be corrected. But while a node stays away, waiting would only delay every sample.
                 let since = &mut memory.alerts.incomplete_since;
-                *since = observation.completeness.has_gap().then(|| since.unwrap_or(turn.at));
+                *since = (!observation.completeness.supports(Claim::Settled)).then(|| since.unwrap_or(turn.at));
                 must_wait |= is_young && since.is_some_and(|since| between(since, turn.at) < WAITING_MAX);
                 add_samples(&turn.group.rules[index], observation, turn.group.limit, &added, &mut samples)
             }

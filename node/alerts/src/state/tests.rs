@@ -1,5 +1,6 @@
 //! Tests the steps of alerts. A timeline has one letter for each minute.
 
+use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::{MissingFrom, Reason};
 
 use super::*;
@@ -36,9 +37,10 @@ fn step(
     if !is_complete {
         completeness.note(MissingFrom { node, reason: Reason::Silent, included_until: None, at_least_batches: 0 });
     }
-    let (answers, names, usage) = (&Answers::default(), &[(node, "web-3".to_owned())].into(), &Usage::default());
+    completeness.names = [(node, "web-3".to_owned())].into();
+    let (answers, usage) = (&Answers::default(), &Usage::default());
     let context =
-        Context { at: minute(at), limit: 2, gap_max: Duration::from_mins(3), external_url: "", answers, names, usage };
+        Context { at: minute(at), limit: 2, gap_max: Duration::from_mins(3), external_url: "", answers, usage };
     state.step(rule, &rule.observation_of(series, completeness), &context).map(drop)
 }
 

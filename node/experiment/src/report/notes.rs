@@ -156,7 +156,7 @@ fn obstacle(
     let (units, control) = (counted(report.units, "unit"), report.control.as_deref().unwrap_or_default());
     let (kind, reason, text) = match &report.variants[..] {
         _ if counts.is_incomplete => {
-            ("incomplete", "the answer is incomplete", "lines may be missing; repeat when all nodes answer".to_owned())
+            ("incomplete", "the answer is incomplete", "lines may be missing; the other warnings say why".to_owned())
         }
         [] => {
             let text =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use logmesh_protocol::archive::Hour;
-use logmesh_protocol::query::{Division, MissingInArchive};
+use logmesh_protocol::query::{Division, Doubt, MissingInArchive};
 use logmesh_protocol::segment::{Class, SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_store::object::{Entry, Footer, Name, window_prefix};
@@ -130,7 +130,7 @@ impl Reading<'_> {
         if !is_replaced {
             completeness.note_archive(MissingInArchive { message, object: Some(name.to_string()) });
         } else if matches!(fault, Fault::Damaged(_)) && completeness.notices.len() < NOTICES_MAX {
-            completeness.notices.insert(format!("{message}; other objects have its records"));
+            completeness.note_doubt(Doubt::DamagedCopy, format!("{message}; other objects have its records"));
         }
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use logmesh_api::wording::human_count;
 use logmesh_experiment::{Design, Note};
 use logmesh_logql::FieldScan;
+use logmesh_protocol::query::Claim;
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::clock::rfc3339;
 use tokio::time::timeout;
@@ -25,11 +26,12 @@ impl QueryService {
         let length = Duration::from_nanos(range.nanos()).clamp(LENGTH_MIN, LENGTH_MAX);
         let length = self.limiter.readers(&scope.tenants).range_within(length);
         let range = TimeRange { start: range.start.saturating_sub(length), end: range.start };
-        let experiment =
-            Experiment { design: Design::default(), range, sources: vec![exposures(range)?], has_groups: false };
+        let (design, sources) = (Design::default(), vec![exposures(range)?]);
+        let experiment = Experiment { design, range, sources, logs: Vec::new(), has_groups: false };
         let found = timeout(TIME_MAX, self.experiment(scope, experiment)).await.ok().and_then(Result::ok);
         let (start, advice) = (rfc3339(range.start), "begin the range (--from) with the experiment");
-        let found = found.map(|found| (found.result.units + found.result.mixed_units, found.completeness.has_gap()));
+        let found = found
+            .map(|found| (found.result.units + found.result.mixed_units, !found.completeness.supports(Claim::Settled)));
         let (kind, count, text) = match found {
             Some((0, false)) => return None,
             Some((units @ 1.., _)) => {

@@ -55,12 +55,14 @@ async fn read(app: &App, request: &ReadRequest) -> Result<(Experiment, Option<No
     };
     let keys = [units.clone(), variants.clone(), Vec::from_iter(by)];
     let mut sources = vec![FieldScan::new(&exposure, keys, None, range).map_err(bad_request)?];
+    let mut logs = vec![exposure.clone()];
     for outcome in &mut outcomes {
         let log = app.queries.log_query(&request.scope, range, ("outcome", &outcome.query)).await?;
         let unit = if outcome.unit == units[0] { units.clone() } else { vec![outcome.unit.as_str()] };
         let scan = FieldScan::new(&log, [unit, Vec::new(), Vec::new()], outcome.value.as_deref(), range);
         sources.push(scan.map_err(bad_request)?);
-        outcome.query = Expr::Log(log).to_string();
+        outcome.query = log.to_string();
+        logs.push(log);
     }
     let is_final = params.flag("final")?;
     let scan = |range| FieldScan::new(&exposure, [units.clone(), variants.clone(), Vec::new()], None, range).ok();
@@ -74,7 +76,7 @@ async fn read(app: &App, request: &ReadRequest) -> Result<(Experiment, Option<No
         split,
         is_final,
     };
-    Ok((Experiment { design, range, sources, has_groups: by.is_some() }, earlier))
+    Ok((Experiment { design, range, sources, logs, has_groups: by.is_some() }, earlier))
 }
 
 /// Returns the outcomes, with their queries as they were typed. The nth value of a parameter belongs to the nth outcome.

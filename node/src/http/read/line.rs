@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Claim, Completeness};
 use logmesh_query::{Around, Line};
 use logmesh_runtime::limits::Limit;
 use serde_json::{Value, json};
@@ -55,7 +55,7 @@ pub(in super::super) async fn line(
 }
 
 fn not_found(completeness: &Completeness) -> Refused {
-    let (status, why) = match !completeness.has_gap() {
+    let (status, why) = match completeness.supports(Claim::Settled) {
         true => (StatusCode::NOT_FOUND, "it has expired, was deleted or belongs to another tenant".to_owned()),
         false => (StatusCode::SERVICE_UNAVAILABLE, completeness.warnings().join("; ")),
     };

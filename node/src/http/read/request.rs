@@ -7,9 +7,9 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use logmesh_logql::{Encoding, Expr, LogExpr};
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Claim, Completeness, Doubt};
 use logmesh_protocol::time::TimeRange;
-use logmesh_query::{Scope, require_complete};
+use logmesh_query::{Scope, require};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::limits::{Limit, Readers};
 use serde_json::{Map, Value};
@@ -125,13 +125,10 @@ impl ReadRequest {
     /// Like [`ReadRequest::answer`], with a warning that series were left out. Logs Drilldown recognises its words.
     pub(super) fn answer_fewer_series(&self, data: &str, completeness: &Completeness) -> Result<Response, Refused> {
         let max = self.readers.max(Limit::Series);
-        let mut warnings = completeness.warnings();
-        warnings
-            .push(format!("maximum number of series ({max}) reached for a single query; returning partial results"));
-        let mut fields = missing::fields(completeness);
-        fields.insert("warnings".to_owned(), warnings.into());
-        let fields: String = fields.iter().map(|(name, value)| format!(",\"{name}\":{value}")).collect();
-        self.respond(format!("{{\"status\":\"success\",\"data\":{data}{fields}}}"), completeness)
+        let warning = format!("maximum number of series ({max}) reached for a single query; returning partial results");
+        let mut completeness = completeness.clone();
+        completeness.note_doubt(Doubt::Shortened, warning);
+        self.answer(data, &completeness)
     }
 
     /// Like [`ReadRequest::answer`], for routes whose answer is a plain object without `status` and `data`.
@@ -143,7 +140,7 @@ impl ReadRequest {
 
     fn respond(&self, body: String, completeness: &Completeness) -> Result<Response, Refused> {
         let answer = ([(CONTENT_TYPE, "application/json; charset=utf-8")], body);
-        let accepted = if self.strict { require_complete(completeness) } else { Ok(()) };
+        let accepted = if self.strict { require(completeness, Claim::Acknowledged) } else { Ok(()) };
         let mut response = accepted.map(|()| answer).map_err(Refused::from).into_response();
         let complete = HeaderValue::from_static(if completeness.complete { "true" } else { "false" });
         response.headers_mut().insert(COMPLETE, complete);

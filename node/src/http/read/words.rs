@@ -6,7 +6,7 @@ use axum::response::Response;
 use logmesh_analysis::words::{all_streams, is_meant_as_logql};
 use logmesh_api::matching::MatchState;
 use logmesh_api::words::Translation;
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Completeness, Doubt};
 use logmesh_query::{Watched, WordSearch};
 use serde_json::json;
 
@@ -53,7 +53,7 @@ pub(in super::super) async fn matching(
     let matching = app.queries.watch(&Watched { scope: request.scope.clone(), query, is_whole }).await?;
     let mut completeness = Completeness::default();
     if matching.state == MatchState::Unknown {
-        completeness.note_unsure(&matching.message);
+        completeness.note_doubt(Doubt::Unsearched, &matching.message);
     }
     request.answer_bare(json!(matching), &completeness)
 }

@@ -62,6 +62,9 @@ pub(super) enum Slice<T> {
 
 #[derive(JsonSchema)]
 pub(super) struct Gaps {
+    /// All reasons to doubt the answer, each with `reason`, `message` and `gap`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    doubts: Vec<BTreeMap<String, Value>>,
     /// Sentences about what may be missing.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,

@@ -308,7 +308,8 @@ mod tests {
         let missing =
             || Completeness { complete: false, unjoined: Some("alone".to_owned()), ..Completeness::default() };
         let reason = json!({ "reason": "unjoined", "message": "alone" });
-        let warned = &format!(r#"false,"missing":[{reason}],"warnings":["alone"]"#);
+        let doubt = json!({ "reason": "member", "gap": true, "message": "alone" });
+        let warned = &format!(r#"false,"doubts":[{doubt}],"missing":[{reason}],"warnings":["alone"]"#);
         assert_eq!(frame(&|buffer| buffer.set_completeness(missing())), expected("", warned));
         assert_eq!(frame(&|buffer| buffer.set_completeness(missing())), None);
         let stream = "{\"stream\":{\"app\":\"web\"},\"values\":[[\"1\",\"a\"]]}";

@@ -107,6 +107,28 @@ fn no_verdict_passes_while_a_forwarder_is_late() {
 }
 
 #[test]
+fn an_export_is_complete_only_after_all_forwarders_have_reported() {
+    let _turn = Weight::Light.turn();
+    let mesh = members(1, &[]);
+    let (admin, out) = (mesh.client(0), mesh.directory().join("export"));
+    let web = Imitation::enrol(&admin, &create_key(&admin, &json!({})), "web");
+    accepted(&web.send(&[batch("default", &[("app", "a")], &["one"])]));
+    eventually(SHORT_TIMEOUT, "web is known", || {
+        ask(&admin, ALL, now(), "").header(HEADER).is_some_and(|it| it != "complete").then_some(())
+    });
+    let end = now();
+    let export = ["export", ALL, "--out", out.to_str().unwrap(), "--to", &logmesh_runtime::clock::rfc3339(end)];
+    let said = admin.run_expecting(4, &export);
+    assert!(said.contains("forwarder web") && !out.join("_SUCCESS").exists(), "{said}");
+    eventually(SHORT_TIMEOUT, "web is back", || {
+        web.report(&caught_up());
+        (ask(&admin, ALL, end, "forwarders").status == 200).then_some(())
+    });
+    admin.run(&export);
+    assert!(out.join("_SUCCESS").exists());
+}
+
+#[test]
 fn with_one_member_in_reach_a_receipt_waits_for_the_second_copy() {
     let _turn = Weight::Light.turn();
     let mut mesh = members(2, &[]);

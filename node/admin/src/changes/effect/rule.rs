@@ -1,5 +1,6 @@
 //! The harm of a rule: the records that it drops, and the text that it replaces.
 
+mod readers;
 mod why;
 
 use std::borrow::Cow;
@@ -12,12 +13,17 @@ use logmesh_ingest::Limits;
 use logmesh_intake::rules::{Action, Content, Definition, Filter, Rule};
 use logmesh_logql::{Stream, StreamEntry};
 use logmesh_protocol::record::put_metadata;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
+use self::readers::Readers;
 use super::super::change::ChangeError;
+use super::super::discards::conditions;
 use super::super::survey::{Criterion, Depth, Survey, Surveyed, whole_streams};
 use super::Harm;
 use crate::services::Services;
+
+pub(super) type SharedReaders = Arc<Mutex<Readers>>;
 
 /// Returns the harm of adding or removing a rule.
 pub(super) async fn harm(
@@ -42,9 +48,11 @@ pub(super) async fn harm(
         format!("The rule keeps 1 in {one_in} of them, and whole traces. They get the metadata logmesh_sample_rate.")
     });
     let older = about_older(services).filter(|_| definition.filters_or_samples());
-    let survey = Survey { outcome, depth, ..survey(services, compile(services, name, definition).await?) };
+    let rule = compile(services, name, definition).await?;
+    let readers = readers_of(services, rule.definition.clone()).await?;
+    let survey = Survey { outcome, depth, ..survey(services, rule, readers.clone()) };
     let notes = kept.into_iter().chain([note.to_owned()]).chain(older).collect();
-    Ok(Harm { notes, ..Harm::new(note, Some(survey)) })
+    Ok(Harm { notes, readers, ..Harm::new(note, Some(survey)) })
 }
 
 /// If a rule that drops matches none of the examined records, returns sentences that say why, and what to write instead.
@@ -62,7 +70,7 @@ pub(super) async fn explain(services: &Services, name: &str, text: &str, surveye
         for other in why.others.into_iter().take(OTHERS_MAX) {
             let flags = flags(&other);
             let Ok(other) = compile(services, name, other).await else { continue };
-            let found = survey(services, other).run(services).await.impact;
+            let found = survey(services, other, Arc::default()).run(services).await.impact;
             if affected(&found) > 0 {
                 let about = if found.tenants.iter().any(|one| one.sampled.is_some()) { "about " } else { "" };
                 let [some, all] =
@@ -87,9 +95,18 @@ async fn compile(services: &Services, name: &str, mut definition: Definition) ->
     compiled.map_err(|error| ChangeError::Unavailable(error.to_string()))?.map_err(ChangeError::Invalid)
 }
 
-fn survey(services: &Services, rule: Rule) -> Survey {
+async fn readers_of(services: &Services, rule: Definition) -> Result<SharedReaders, ChangeError> {
+    let table = services.policies.table();
+    let read =
+        move || rule.action.drops().then(|| Readers::of(&table, rule.tenant.as_deref(), conditions(&rule).as_ref()));
+    let readers =
+        services.queries.run_blocking(read).await.map_err(|error| ChangeError::Unavailable(error.to_string()))?;
+    Ok(Arc::new(Mutex::new(readers.unwrap_or_default())))
+}
+
+fn survey(services: &Services, rule: Rule, readers: SharedReaders) -> Survey {
     let tenant = rule.definition.tenant.clone();
-    Survey::recent("match", tenant.as_deref(), criterion(Arc::new(rule), services.config.limits.clone()))
+    Survey::recent("match", tenant.as_deref(), criterion(Arc::new(rule), services.config.limits.clone(), readers))
 }
 
 fn affected(impact: &Impact) -> u64 {
@@ -115,17 +132,28 @@ fn about_older(services: &Services) -> Option<String> {
     ))
 }
 
-fn criterion(rule: Arc<Rule>, limits: Limits) -> Criterion {
+fn criterion(rule: Arc<Rule>, limits: Limits, readers: SharedReaders) -> Criterion {
     let selector = rule.selector().cloned();
     if rule.definition.regex.is_none() && rule.definition.preset.is_none() && rule.definition.filter.is_none() {
-        return whole_streams(move |_, labels| selector.as_ref().is_none_or(|selector| selector.matches(labels)));
+        return whole_streams(move |tenant, labels| {
+            let matches = selector.as_ref().is_none_or(|selector| selector.matches(labels));
+            if matches {
+                readers.lock().on_match(tenant, labels, None);
+            }
+            matches
+        });
     }
-    Criterion::Lines(selector, Arc::new(move |stream| affected_lines(&rule, &limits, stream)))
+    Criterion::Lines(selector, Arc::new(move |tenant, stream| affected_lines(&rule, &limits, &readers, tenant, stream)))
 }
 
 /// Returns the dropped lines as they are, and the redacted ones as they would be stored.
-fn affected_lines(rule: &Arc<Rule>, limits: &Limits, stream: &Stream) -> Vec<String> {
-    let tenant = rule.definition.tenant.as_deref().unwrap_or_default();
+fn affected_lines(
+    rule: &Arc<Rule>,
+    limits: &Limits,
+    readers: &SharedReaders,
+    tenant: &str,
+    stream: &Stream,
+) -> Vec<String> {
     let Some(mut filter) = Filter::new(std::slice::from_ref(rule), tenant, limits) else { return Vec::new() };
     let (labels, rules) = filter.stream(&stream.labels);
     let affected = |entry: &StreamEntry| {
@@ -133,7 +161,10 @@ fn affected_lines(rule: &Arc<Rule>, limits: &Limits, stream: &Stream) -> Vec<Str
         entry.metadata.iter().for_each(|(name, value)| put_metadata(&mut metadata, name, value));
         let sent =
             Content { timestamp: entry.timestamp, metadata: Cow::from(&metadata[..]), line: Cow::from(&entry.line) };
-        let Some(kept) = filter.record(&rules, sent) else { return Some(entry.line.clone()) };
+        let Some(kept) = filter.record(&rules, sent) else {
+            readers.lock().on_match(tenant, &stream.labels, Some((&metadata, &entry.line)));
+            return Some(entry.line.clone());
+        };
         let is_changed = labels != stream.labels || kept.line != entry.line || *kept.metadata != metadata[..];
         is_changed.then(|| kept.line.into_owned())
     };

@@ -6,6 +6,7 @@ use logmesh_analysis::words::{all_streams, quote};
 use logmesh_api::changes::Impact;
 use logmesh_intake::rules::{Definition, Rule};
 use logmesh_logql::{MatchOp, Matcher, Selector, StreamMatcher};
+use logmesh_protocol::query::Claim;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::TimeRange;
 use logmesh_query::{QueryError, Scope, StreamSet, WordSearch};
@@ -32,7 +33,7 @@ pub(super) async fn examine(
         let (streams, listed) =
             services.queries.streams(&scope, StreamSet { range, selectors: Vec::new() }).await?.into_parts();
         let (own, matcher) = (definition.clone(), selector.clone());
-        if listed.complete
+        if listed.supports(Claim::Acknowledged)
             && let Some(why) = services.queries.run_blocking(move || of_selector(&own, &matcher, &streams)).await?
         {
             return Ok(why);
