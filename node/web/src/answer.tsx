@@ -4,8 +4,8 @@ import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { bytes, clock, length, moment, plural, share } from "./format";
 import { dropped, rate } from "./live";
-import { isAboutOwnHost, isForwarder, members, namesOf, present, self, silentSince } from "./members";
-import { awaited, nameOf, type Missing } from "./node";
+import { isForwarder, members, namesOf, present, self, silentSince } from "./members";
+import { awaited, doubtsOf, nameOf, type Missing } from "./node";
 import {
   answer,
   bars,
@@ -91,18 +91,12 @@ export function Answer(): VNode {
       </Bar>
     );
   if (!answer.value) return <Bar kind="busy" />;
-  const told = said.value.flatMap(({ warnings }) => warnings ?? []);
-  const warnings = new Set(told.filter(text => !isAboutOwnHost(text) && !ABOUT_LATE.test(text)));
-  if (warnings.size || isLate.value)
+  if (otherGaps().length || isLate.value)
     return (
       <Bar kind="warn">
         <p>
           <Late />
-          {warnings.size > 0 && (
-            <>
-              <b>Older lines are gone:</b> {[...warnings].join("; ")}.{" "}
-            </>
-          )}
+          <OtherGaps />
           {isForwarder.value && <OwnHost />}
           {isLate.value && <Help />}
         </p>
@@ -140,6 +134,22 @@ const Bar = ({ kind, children }: { kind: string; children?: ComponentChildren })
   </div>
 );
 
+/** Returns the gaps for which this line has no words of its own. */
+const otherGaps = () =>
+  doubtsOf(said.value).filter(({ gap, reason }) => gap && !/^(member|archive|late_forwarder|own_host)$/.test(reason));
+
+const HEADINGS: Record<string, string> = { evicted: "Older lines are gone", sampled: "Sampled", dropped: "Dropped" };
+
+const OtherGaps = (): VNode => (
+  <>
+    {otherGaps().map(({ reason, message }) => (
+      <span key={message}>
+        <b>{HEADINGS[reason] ?? "In doubt"}:</b> {message}.{" "}
+      </span>
+    ))}
+  </>
+);
+
 const OwnHost = (): VNode => (
   <>
     <b>Only this host.</b> This node is a forwarder, and searches the logs that it still keeps. The page of a member
@@ -149,8 +159,6 @@ const OwnHost = (): VNode => (
 
 /** Most forwarders that the line names. */
 const LATE_MAX = 3;
-/** The warnings that `Late` replaces. */
-const ABOUT_LATE = /^(the forwarder |\d+ more forwarders |records may be missing, because a forwarder )/;
 
 function Late(): VNode | null {
   if (!isLate.value) return null;
@@ -246,6 +254,7 @@ function Incomplete({ missing }: { missing: Missing[] }): VNode {
           {first.awaySince ? `It has been away since ${clock(first.awaySince)}. ` : ""}Its earlier lines are here, from
           their copies
           {others > 0 ? `; so is everything sent to the other ${plural(others, "node")}.` : "."} <Late />
+          <OtherGaps />
           <Help />
         </p>
         <Stats />
@@ -256,6 +265,7 @@ function Incomplete({ missing }: { missing: Missing[] }): VNode {
       <p>
         <b>Lines may be missing.</b> {missing.map(({ text }) => `${text[0].toUpperCase()}${text.slice(1)}. `)}
         <Late />
+        <OtherGaps />
         <Help />
       </p>
       <Stats />

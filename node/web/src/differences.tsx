@@ -6,10 +6,10 @@ import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { cut, Select } from "./alerts/parts";
 import { type Finding, Findings } from "./finding";
 import { count, plural, visible } from "./format";
+import { gapsOf } from "./gaps";
 import { focusActive } from "./list";
 import { withStage } from "./logql";
-import { members } from "./members";
-import { askOwn, bounds, getJson, type Reply, toMissing } from "./node";
+import { askOwn, bounds, getJson, type Reply } from "./node";
 import type * as api from "./openapi";
 import { addressFor, adjust, type Answer, answer, place } from "./search";
 import { describeBounds, nanos, type Range } from "./time";
@@ -90,9 +90,9 @@ function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNod
       <div role="status">
         {!result && <p class="note waiting">Comparing…</p>}
         {result instanceof Error && <p class="answer bad">{visible(result.message)}</p>}
-        {reply?.missing?.map((cause, at) => (
+        {(reply ? gapsOf(reply) : []).map((gap, at) => (
           <p key={at} class="answer warn">
-            Incomplete: {toMissing(cause, members.value).text}
+            Incomplete: {gap}
           </p>
         ))}
         {report && <p class={report.findings.length ? "sr" : "note"}>{summary(report, !!selection)}</p>}

@@ -168,6 +168,7 @@ export class Lines {
       return {
         ...before,
         complete: before.complete && after.complete,
+        doubts: [...(before.doubts ?? []), ...(after.doubts ?? [])],
         missing: before.missing ?? after.missing,
         // The later half reaches further.
         forwarders: after.forwarders,

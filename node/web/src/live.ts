@@ -63,7 +63,7 @@ function connect(query: string, start: string, token?: string): void {
   const timer = setInterval(update, PAUSE);
   socket.onmessage = ({ data }) => {
     const frame: Frame = JSON.parse(data);
-    said.value = [{ ...completenessOf(frame), warnings: undefined }];
+    said.value = [completenessOf(frame)];
     dropped.value += frame.dropped_entries?.length ?? 0;
     for (const { stream, values } of frame.streams ?? [])
       for (const value of values) waiting.push(toLine(stream, value));

@@ -1,5 +1,6 @@
 // Answers a question about lines: writes its LogQL, and lets the nodes evaluate it.
 
+import { estimated } from "./gaps";
 import type { Labels } from "./lines";
 import { lex, quote, withStage } from "./logql";
 import { askEvery, askOnce, controllerOf, FIRST_SHARE, keyOf, PATIENCE, withPoints } from "./metric";
@@ -19,6 +20,8 @@ export interface Asked extends Question {
   isBrief?: boolean;
   /** Whether a slow chart is shown while it fills in. */
   isGrowing?: boolean;
+  /** Whether each line counts for its sample rate. */
+  isEstimate?: boolean;
 }
 
 export interface Measured {
@@ -163,7 +166,7 @@ export async function askSteps(
 
 /** Returns the query for a measure of all groups, in windows of this length. */
 export function measureOf(
-  asked: Pick<Asked, "lines" | "by" | "of" | "unit">,
+  asked: Pick<Asked, "lines" | "by" | "of" | "unit" | "isEstimate">,
   measure: Measure,
   window: number,
 ): string {
@@ -175,7 +178,8 @@ export function measureOf(
   const samples = [...stages, `[${writeWindow(window)}]`].reduce(withStage, lines);
   const grouped = (outer: string, names: string[], inner: string) =>
     `${outer}${names.length ? ` by (${names.join(", ")}) ` : ""}(${inner})`;
-  if (measure === "count") return grouped("sum", by, `count_over_time(${samples})`);
+  const count = grouped("sum", by, `count_over_time(${samples})`);
+  if (measure === "count") return (asked.isEstimate && estimated(count)) || count;
   if (measure === "distinct") return grouped("count", by, grouped("sum", needed, `count_over_time(${samples})`));
   if (measure === "sum") return grouped("sum", by, `sum_over_time(${samples})`);
   const call = measure.startsWith("p")

@@ -9,8 +9,6 @@ export const silentSince = signal(0);
 
 /** Whether the node that serves this page is a forwarder. Its answers and its status tell. */
 export const isForwarder = signal(false);
-/** Recognises the warning that a forwarder adds to each answer. */
-export const isAboutOwnHost = (warning: string): boolean => warning.startsWith("this node is a forwarder");
 
 export const present = computed(() => members.value.filter(({ state }) => state !== "departed"));
 export const self = computed(() => members.value.find(member => member.self));

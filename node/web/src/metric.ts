@@ -1,7 +1,7 @@
 // Runs metric queries, and chooses their times and steps. People never do that on the page.
 
 import type { Labels } from "./lines";
-import { askInForm, readParts, sendForParts } from "./node";
+import { askInForm, doubtsOf, readParts, sendForParts } from "./node";
 import type { Completeness, Part, Reply, Sample, Series, Stats } from "./node";
 import { NodeError } from "./send";
 import { nanos, type Range } from "./time";
@@ -113,8 +113,8 @@ export function withPoints(all: Curves, later: Curves, first: number): Curves {
     values.forEach((value, at) => (curve.values[first + at] = value));
     curves.set(keyOf(labels), curve);
   }
-  const warnings = [...new Set([...(all.warnings ?? []), ...(later.warnings ?? [])])];
-  return { ...(all.complete ? later : all), warnings, curves: [...curves.values()], bytes: all.bytes + later.bytes };
+  const doubts = doubtsOf([all, later]);
+  return { ...(all.complete ? later : all), doubts, curves: [...curves.values()], bytes: all.bytes + later.bytes };
 }
 
 /** A point includes its own nanosecond, but a range on the page excludes its end. */

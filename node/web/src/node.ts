@@ -14,10 +14,10 @@ export const tenant = signal("");
 type Slice = Extract<api.Answers["GET search"], { data: unknown }>;
 
 export type Completeness = Narrow<
-  Pick<Slice, "complete" | "missing" | "warnings" | "forwarders" | "late_forwarders">,
+  Pick<Slice, "complete" | "doubts" | "missing" | "warnings" | "forwarders" | "late_forwarders">,
   {
+    doubts?: Doubt[];
     missing?: Cause[];
-    /** A complete answer has warnings if a disk budget has deleted lines in its range. */
     warnings?: string[];
     /** Whether the lines of forwarders have arrived, if the mesh has any. It does not affect `complete`. */
     forwarders?: "complete" | "recent" | "late";
@@ -29,8 +29,19 @@ export type Completeness = Narrow<
 /** Returns only the fields of a reply that are about its completeness. */
 export const completenessOf = (reply: Completeness): Completeness => {
   const { complete, missing, warnings, forwarders, late_forwarders } = reply;
-  return { complete, missing, warnings, forwarders, late_forwarders };
+  // Behind a load balancer, a node of an older release can answer. It sends only warnings.
+  const doubts = reply.doubts ?? warnings?.map(message => ({ reason: "", message, gap: true }));
+  return { complete, doubts, missing, warnings, forwarders, late_forwarders };
 };
+
+/** A reason to doubt an answer. With a `gap`, the page must not call the answer complete, whatever the reason is. */
+export type Doubt = { reason: string; message: string; gap: boolean };
+
+/** Returns the doubts of several replies, each once. */
+export function doubtsOf(replies: readonly Completeness[]): Doubt[] {
+  const all = replies.flatMap(({ doubts }) => doubts ?? []);
+  return [...new Map(all.map(doubt => [doubt.message, doubt])).values()];
+}
 
 /** A reason why lines may be missing, as `deploy/manual/api.md` describes it. */
 export type Cause = {

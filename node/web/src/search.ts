@@ -14,6 +14,7 @@ import {
   type Diagnosis,
   type Interim,
   completenessOf,
+  doubtsOf,
   type Missing,
   type QueryData,
   type Reply,
@@ -21,7 +22,7 @@ import {
   tenant,
   toMissing,
 } from "./node";
-import { isAboutOwnHost, isForwarder, members } from "./members";
+import { isForwarder, members } from "./members";
 import { controllerOf } from "./metric";
 import type * as api from "./openapi";
 import { afterPaint } from "./paint";
@@ -455,7 +456,7 @@ const bytesOf = (reply: Reply<QueryData>): number => reply.data.stats?.summary.t
 /** Adds what a reply says about its completeness to that of the other replies of this run. */
 function accept(reply: Completeness, replies: Completeness[]): void {
   replies.push(completenessOf(reply));
-  if (reply.warnings?.some(isAboutOwnHost)) isForwarder.value = true;
+  if (reply.doubts?.some(({ reason }) => reason === "own_host")) isForwarder.value = true;
   said.value = [...replies];
 }
 
@@ -469,7 +470,8 @@ function acceptPart({ begun, replies }: Run, part: Interim<Completeness>): void 
 /** Adds the completeness of a later request about the answer, such as that for more lines. */
 export function note(reply: Completeness): void {
   if (!reply.complete && complete.value) accept(reply, []);
-  else if (reply.forwarders === "late" && !isLate.value) accept(reply, [...said.value]);
+  else if (reply.doubts?.some(({ gap, reason }) => gap && doubtsOf(said.value).every(it => it.reason !== reason)))
+    accept(reply, [...said.value]);
 }
 
 /** Shows why a later request about the answer failed, unless it was cancelled. */

@@ -5,8 +5,8 @@ import { useEffect, useState } from "preact/hooks";
 import { Link } from "../alerts/active";
 import { cut, Select } from "../alerts/parts";
 import { bytes, count, moment, plural, share as percent, visible } from "../format";
-import { members } from "../members";
-import { askOwn, type Reply, tenant, toMissing } from "../node";
+import { gapsOf } from "../gaps";
+import { askOwn, type Reply, tenant } from "../node";
 import { go, place, placeOf } from "../search";
 import { may } from "../session";
 import { type Figure, Summary } from "../summary";
@@ -85,8 +85,8 @@ export function Costs(): VNode {
 }
 
 function State({ reply, error }: Asked): VNode {
-  const { complete, missing = [], warnings = [], data } = reply ?? {};
-  const causes = missing.length ? missing.map(cause => toMissing(cause, members.value).text) : warnings;
+  const { complete, data } = reply ?? {};
+  const causes = reply ? gapsOf(reply) : [];
   const [kind, word] = error
     ? ["bad", sentence(error)]
     : !reply

@@ -49,6 +49,8 @@ export interface Asking {
   content: Content;
   frame: Frame;
   signal: AbortSignal;
+  /** Whether each line counts for its sample rate. */
+  isEstimate?: boolean;
   /** Receives the completeness of each reply. */
   note: (reply: Completeness) => void;
 }
@@ -154,6 +156,7 @@ async function askValues(search: Place, translated: Translated, asking: Asking):
   const { range, step } = asking.frame;
   const lines = search.question.merge.map(name => merging(name, name)).reduce(withStage, translated.query);
   const asked: Asked = { ...search.question, show: search.question.show!, lines, range, step, isBrief: true };
+  asked.isEstimate = asking.isEstimate;
   const { by, top } = asked;
   const isAdditive = asked.measure === "count" || asked.measure === "sum";
   const measured = await askMeasured(asked, translated, isAdditive, asking);
@@ -178,7 +181,8 @@ async function askValues(search: Place, translated: Translated, asking: Asking):
   };
   const isCut = by.length > 0 && measured.groups !== rows.length;
   const notes = [chart && `per ${length(chart.step)}`, isCut && `${top < 0 ? "lowest" : "top"} ${rows.length}`];
-  return { values, query: measureOf(asked, asked.measure, step), note: notes.filter(Boolean).join(", ") };
+  const query = measureOf({ ...asked, isEstimate: false }, asked.measure, step);
+  return { values, query, note: notes.filter(Boolean).join(", ") };
 }
 
 type Part = Pick<Measured, "rows" | "measures" | "chart" | "groups">;

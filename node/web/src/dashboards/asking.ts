@@ -2,8 +2,8 @@
 
 import { signal } from "@preact/signals";
 import { useLayoutEffect, useState } from "preact/hooks";
-import { members } from "../members";
-import { type Completeness, toMissing } from "../node";
+import { gapsOf } from "../gaps";
+import { type Completeness, doubtsOf } from "../node";
 import { hasStatus } from "../send";
 import { inTurns } from "../turns";
 import { type Answer, askSearch, type Asking, isMetric } from "./answers";
@@ -17,6 +17,8 @@ export interface Outcome {
   error?: string;
   /** The reasons why lines may be missing. */
   gaps: string[];
+  /** Set if lines were sampled. It says what the values count. */
+  sample?: "Sampled" | "Estimated";
   /** Whether the last seconds of forwarders may be on the way. */
   isRecent?: boolean;
   /** When its refresh began. The outcome is still shown for a moment during the next one. */
@@ -30,6 +32,7 @@ export const outcomes = signal<ReadonlyMap<object, Outcome | null>>(new Map());
 const ASKING_MAX = 4;
 /** Milliseconds before each further attempt, if a tenant's limit refuses a query. */
 const PAUSES = [1000, 2000, 4000];
+const ESTIMATED = "an estimate counts each kept line for its sample rate, and cannot show rare lines";
 
 const inTurn = inTurns(ASKING_MAX);
 
@@ -44,7 +47,9 @@ export const identityOf = (content: Content): string =>
 /** Returns the last outcome of a panel, whether it belongs to another frame or content, and whether it only lacks a refresh. */
 export function useOutcome(content: Content, frame: Frame, isCounted: boolean) {
   const [attempt, setAttempt] = useState(0);
-  const question = JSON.stringify([identityOf(content), frame.span, frame.choices, attempt]);
+  const [estimatedOne, setEstimated] = useState("");
+  const isEstimate = estimatedOne === identityOf(content);
+  const question = JSON.stringify([identityOf(content), frame.span, frame.choices, attempt, isEstimate]);
   const key = JSON.stringify([question, frame]);
   const [state, setState] = useState<{ key: string; question?: string; outcome?: Outcome }>({ key: "" });
   useLayoutEffect(() => {
@@ -54,7 +59,7 @@ export function useOutcome(content: Content, frame: Frame, isCounted: boolean) {
       if (isCounted) outcomes.value = new Map(outcome === undefined ? others : [...others, [running, outcome]]);
     };
     report(null);
-    inTurn(() => outcomeOf(content, frame, running.signal)).then(outcome => {
+    inTurn(() => outcomeOf({ content, frame, isEstimate, signal: running.signal })).then(outcome => {
       if (running.signal.aborted) return;
       setState({ key, question, outcome });
       report(outcome);
@@ -65,18 +70,22 @@ export function useOutcome(content: Content, frame: Frame, isCounted: boolean) {
     };
   }, [key]);
   const [isOld, isRefresh] = [state.key !== key, state.question === question];
-  return { outcome: state.outcome, isOld, isRefresh, retry: () => setAttempt(attempt + 1) };
+  const toggleEstimate = () => setEstimated(isEstimate ? "" : identityOf(content));
+  return { outcome: state.outcome, isOld, isRefresh, isEstimate, toggleEstimate, retry: () => setAttempt(attempt + 1) };
 }
 
-async function outcomeOf(content: Content, frame: Frame, signal: AbortSignal): Promise<Outcome> {
+async function outcomeOf({ content, frame, signal, isEstimate }: Omit<Asking, "note">): Promise<Outcome> {
   const { asked } = frame;
   for (let failures = 0; ; failures++) {
     const said: Completeness[] = [];
     try {
       signal.throwIfAborted();
-      const answer = await askPanel({ content, frame, signal, note: reply => said.push(reply) });
+      const answer = await askPanel({ content, frame, signal, isEstimate, note: reply => said.push(reply) });
       const isRecent = said.some(({ forwarders }) => forwarders === "recent");
-      return { answer, gaps: [...new Set(said.flatMap(gapsOf))], isRecent, asked };
+      const gaps = [...new Set(said.flatMap(gapsOf))];
+      if (isEstimate) return { answer, gaps: [...gaps, ESTIMATED], sample: "Estimated", isRecent, asked };
+      const isSampled = doubtsOf(said).some(({ reason }) => reason === "sampled");
+      return { answer, gaps, sample: isSampled ? "Sampled" : undefined, isRecent, asked };
     } catch (error) {
       if (!hasStatus(error, 429) || failures >= PAUSES.length)
         return { error: (error as Error).message, gaps: [], asked };
@@ -90,10 +99,4 @@ function askPanel(asking: Asking): Promise<Answer> {
   if (!Object.hasOwn(KINDS, content.kind))
     throw new Error(`this release cannot draw a panel of the kind “${content.kind}”`);
   return isMetric(content) ? askMetrics(asking) : askSearch(asking);
-}
-
-function gapsOf({ complete, missing = [], warnings = [], forwarders }: Completeness): string[] {
-  const told = missing.length ? missing.map(cause => toMissing(cause, members.peek()).text) : warnings;
-  if (told.length) return told;
-  return !complete ? ["not all nodes have answered"] : forwarders === "late" ? ["a forwarder is late"] : [];
 }

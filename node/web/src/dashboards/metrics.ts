@@ -1,6 +1,7 @@
 // Answers a panel of metric queries, such as one from Grafana.
 
 import { length } from "../format";
+import { estimated } from "../gaps";
 import type { Labels } from "../lines";
 import { lex } from "../logql";
 import { askSteps } from "../measure";
@@ -119,10 +120,13 @@ function stepFor({ content, frame: { range, step, choices } }: Asking): number {
   return Math.min(step, Math.max(Math.min(...windows), stepOf(whole / 4)));
 }
 
-async function askLast(text: string, { frame: { range, choices }, signal, note }: Asking): Promise<Result> {
+const weighed = (query: string, { isEstimate }: Asking): string => (isEstimate && estimated(query)) || query;
+
+async function askLast(text: string, asking: Asking): Promise<Result> {
+  const { range, choices } = asking.frame;
   const query = queryWith(text, choices, { interval: range[1] - range[0], range: range[1] - range[0] });
-  const reply = await askOnce(query, range[1], signal);
-  note(reply);
+  const reply = await askOnce(weighed(query, asking), range[1], asking.signal);
+  asking.note(reply);
   return { query, curves: reply.curves };
 }
 
@@ -131,7 +135,7 @@ async function askPoints(text: string, step: number, isAdded: boolean, asking: A
   const { range, choices } = asking.frame;
   const queryFor = (interval: number) =>
     queryWith(text, choices, { interval: isAdded ? interval : step, range: range[1] - range[0] });
-  const reply = await askSteps(queryFor, { range, step }, asking.signal);
+  const reply = await askSteps(interval => weighed(queryFor(interval), asking), { range, step }, asking.signal);
   asking.note(reply);
   const { window, offset } = read(reply.query);
   const atEnd = ({ window: [, time] }: Point): Point => ({ time, window: [time - offset - window, time - offset] });

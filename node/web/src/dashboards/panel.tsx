@@ -4,6 +4,7 @@ import type { ComponentChildren, VNode } from "preact";
 import { useMemo } from "preact/hooks";
 import { useDelay } from "../answer";
 import { moment, visible } from "../format";
+import { estimated } from "../gaps";
 import { Unmatched } from "../matching";
 import type { Shared } from "../plot";
 import type { Place } from "../search";
@@ -49,7 +50,7 @@ export const QUIET = 200;
 const QUIET_REFRESH = 1000;
 
 function Answered({ content, frame, shared, isPreview, grip, menu }: PanelProps): VNode {
-  const { outcome, isOld, isRefresh, retry } = useOutcome(content, frame, !isPreview);
+  const { outcome, isOld, isRefresh, isEstimate, toggleEstimate, retry } = useOutcome(content, frame, !isPreview);
   const isWaiting = useDelay(
     useMemo(() => (isOld ? performance.now() : 0), [isOld, isRefresh]),
     isRefresh ? QUIET_REFRESH : QUIET,
@@ -68,6 +69,11 @@ function Answered({ content, frame, shared, isPreview, grip, menu }: PanelProps)
         </h2>
         <span class="remark">{answer?.note}</span>
         <State outcome={isWaiting ? undefined : outcome} isWaiting={isWaiting} />
+        {(isEstimate || (outcome?.sample && answer?.values && estimated(answer.query))) && (
+          <button type="button" class="btn" aria-pressed={isEstimate} onClick={toggleEstimate}>
+            Estimate
+          </button>
+        )}
         {menu}
       </header>
       {answer && <Unmatched query={answer.query} isCertain />}
@@ -101,7 +107,7 @@ function State({ outcome, isWaiting }: { outcome?: Outcome; isWaiting: boolean }
   const { gaps } = outcome;
   return gaps.length ? (
     <span class="state lacking" title={`Lines may be missing. ${gaps.map(sentence).join(" ")}`}>
-      Incomplete
+      {(gaps.length === 1 && outcome.sample) || "Incomplete"}
     </span>
   ) : (
     <span class="state whole" title={`Complete as of ${moment(outcome.asked)}`}>

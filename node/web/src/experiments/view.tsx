@@ -5,8 +5,8 @@ import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Link } from "../alerts/active";
 import { cut } from "../alerts/parts";
 import { count, plural, visible } from "../format";
-import { members } from "../members";
-import { type Reply, tenant, toMissing } from "../node";
+import { gapsOf } from "../gaps";
+import { type Reply, tenant } from "../node";
 import { go, place, placeOf } from "../search";
 import { HOME } from "../send";
 import { Command, shellWord } from "../shell";
@@ -99,13 +99,13 @@ const Bar = ({ kind, text, children }: { kind: string; text: string; children: C
   </div>
 );
 
-function Completeness({ reply: { complete, missing = [], warnings = [] } }: { reply: Reply<Report> }): VNode {
-  const causes = missing.length ? missing.map(cause => toMissing(cause, members.value).text) : warnings;
+function Completeness({ reply }: { reply: Reply<Report> }): VNode {
+  const causes = gapsOf(reply);
   return (
-    <div class={`answer${complete && !warnings.length ? "" : " warn"}`}>
+    <div class={`answer${causes.length ? " warn" : ""}`}>
       <p>
-        <b>{!complete ? "Lines may be missing, so there is no verdict." : causes.length ? "Warning." : "Complete."}</b>{" "}
-        {causes.map(sentence).join(" ") || (complete && "Includes everything that any node has acknowledged.")}
+        <b>{causes.length ? "Lines may be missing, so there is no verdict." : "Complete."}</b>{" "}
+        {causes.map(sentence).join(" ") || "Includes everything that any node has acknowledged."}
       </p>
     </div>
   );

@@ -56,7 +56,28 @@ await run(async open => {
   await page.getByRole("button", { name: "Drop info" }).click();
   await page.getByText(/would have been dropped/).waitFor();
   await look(page, "narrow-preview");
+  await estimate(open, marked.length);
 });
+
+/** Panels still say that lines were sampled when the rule is gone. */
+async function estimate(open, kept) {
+  const lines = '{host="edge-1000"}';
+  const queries = [lines, `sum(count_over_time(${lines} [$__range]))`, '{host="edge-200"}'];
+  const panels = queries.map(query => ({ kind: "number", query }));
+  const body = JSON.stringify({ dashboard: { name: "Probes", panels } });
+  const headers = { "content-type": "application/json" };
+  const { id } = await (await fetch(`${nodes[0]}/logmesh/v1/dashboard`, { method: "POST", headers, body })).json();
+  const page = await open(`${nodes[0]}/dashboards?id=${id}`);
+  const shows = (selector, texts) =>
+    eventually(async () => assert.deepEqual(await page.locator(selector).allTextContents(), texts));
+  const numbers = n => [n + 10, n + 10, 200].map(n => n.toLocaleString("en"));
+  await shows(".tile .state", ["Sampled", "Sampled", "Complete"]);
+  await shows(".tile strong", numbers(kept));
+  for (const button of await page.getByRole("button", { name: "Estimate" }).all()) await button.click();
+  await shows(".tile .state", ["Estimated", "Estimated", "Complete"]);
+  await shows(".tile strong", numbers(10 * kept));
+  await look(page, "estimate");
+}
 
 /** Pushes new probes to the first node, and returns those that it has stored. */
 async function stored(count) {
