@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use logmesh_base::codec;
 use logmesh_base::time::Timestamp;
 use tracing::warn;
 
@@ -26,7 +27,7 @@ use self::position::{Position, Stamp};
 use self::reader::{Context, Reader, State};
 use self::rewriting::{Earlier, Sequel};
 use crate::access::Access;
-use crate::collected::{Collected, OwnLimit, POLL_BYTES};
+use crate::collected::{Collected, OwnLimit, POLL_BYTES, POSITION_VERSION};
 use crate::job::Job;
 use crate::pods::Pods;
 use crate::settings::{Format, Start};
@@ -43,6 +44,8 @@ pub(crate) struct Files {
     statuses: Vec<SourceStatus>,
     /// The jobs that run for the first time.
     new_jobs: BTreeSet<usize>,
+    /// The configured jobs that have never found a file with their present globs.
+    empty_jobs: BTreeSet<usize>,
     start: Start,
     pods: Option<Pods>,
     pub(crate) tenants: Tenants,
@@ -106,8 +109,11 @@ impl Files {
         let restore = |(key, bytes): (&String, &Vec<u8>)| {
             let id: u64 = key.strip_prefix(FILE_PREFIX)?.parse().ok()?;
             let position = Position::decode(key, bytes)?;
-            Some((id, Known::new(jobs.iter().position(|job| job.name == position.job), position)))
+            let damage = positions.get(&damage_key(id)).and_then(|bytes| codec::decode(POSITION_VERSION, bytes).ok());
+            let damage = damage.filter(|(stamp, _): &(Stamp, String)| *stamp == position.stamp).map(|(_, why)| why);
+            Some((id, Known { damage, ..Known::new(jobs.iter().position(|job| job.name == position.job), position) }))
         };
+        let is_empty = |job: &Job| !job.is_built_in && !positions.contains_key(&found_key(job));
         let mut known: BTreeMap<u64, Known> = positions.iter().filter_map(restore).collect();
         pods.iter().for_each(|pods| pods.restore(positions));
         let pause = Pause::restore(settings, &mut known, positions);
@@ -115,6 +121,7 @@ impl Files {
             access: Access::new(&host.data),
             statuses: jobs.iter().map(|job| SourceStatus { name: job.name.clone(), ..Default::default() }).collect(),
             new_jobs: (0..jobs.len()).filter(|at| !positions.contains_key(&job_key(&jobs[*at]))).collect(),
+            empty_jobs: (0..jobs.len()).filter(|at| is_empty(&jobs[*at])).collect(),
             jobs,
             start: settings.start,
             pods,
@@ -169,7 +176,13 @@ impl Files {
                 continue;
             }
             let position = file.map(|file| file.position.encode());
-            collected.positions.extend(position.is_none().then(|| (note_key(id), Vec::new())));
+            match file {
+                None => collected.positions.extend([note_key(id), damage_key(id)].map(|key| (key, Vec::new()))),
+                Some(Known { damage: Some(damage), position, .. }) => {
+                    collected.part(tenant).put_position(damage_key(id), &(position.stamp, damage));
+                }
+                Some(_) => {}
+            }
             collected.part(tenant).positions.push((format!("{FILE_PREFIX}{id}"), position.unwrap_or_default()));
         }
         if self.tenants.held.contains("") {
@@ -178,6 +191,9 @@ impl Files {
         self.pods.iter().for_each(|pods| pods.save(collected));
         for job in std::mem::take(&mut self.new_jobs) {
             collected.put_position(job_key(&self.jobs[job]), &());
+        }
+        for job in self.empty_jobs.extract_if(.., |job| self.statuses[*job].files > Some(0)) {
+            collected.put_position(found_key(&self.jobs[job]), &());
         }
     }
 
@@ -219,6 +235,14 @@ impl Files {
             let status = &mut statuses[job];
             *status.lag_bytes.get_or_insert(0) += file.lag_bytes();
             status.lag_seconds = status.lag_seconds.max(between(since, now).as_secs());
+        }
+        for job in &self.empty_jobs {
+            let (status, paths) = (&mut statuses[*job], &self.jobs[*job].typed_paths);
+            if status.files == Some(0) && status.problem.is_none() {
+                let advice = "check the paths, the exclusions, and whether an earlier job has these files";
+                status.problem = Some(format!("it has never found a file at {paths}; {advice}"));
+                status.has_found_nothing = true;
+            }
         }
         statuses.into_iter().zip(&self.jobs).filter_map(|(mut status, job)| {
             let is_used = status.files > Some(0) || status.records > 0 || status.gaps > 0;
@@ -420,6 +444,16 @@ fn count_truncation(status: &mut SourceStatus, log: &str) {
 
 fn job_key(job: &Job) -> String {
     format!("collect/job/{}", job.name)
+}
+
+/// Returns the key that exists once the globs of a job have matched a file.
+fn found_key(job: &Job) -> String {
+    format!("collect/found/{}", &blake3::hash(format!("{} {}", job.name, job.typed_paths).as_bytes()).to_hex()[..16])
+}
+
+/// Returns the key of the damage of a compressed file, which is not read again after a restart.
+fn damage_key(id: u64) -> String {
+    format!("collect/damage/{id}")
 }
 
 const FILE_PREFIX: &str = "collect/file/";

@@ -25,6 +25,8 @@ pub(crate) struct Job {
     pub(crate) name: String,
     /// Each glob as the patterns of its components, from the root directory.
     pub(crate) paths: Vec<Vec<Pattern>>,
+    /// The globs as they were configured, with commas between them.
+    pub(crate) typed_paths: String,
     pub(crate) exclude: Vec<Pattern>,
     pub(crate) labels: Labels,
     pub(crate) format: Format,
@@ -51,6 +53,7 @@ impl Job {
         Ok(Self {
             name: job.name.clone(),
             paths: globs::paths(&job.paths)?,
+            typed_paths: job.paths.join(", "),
             exclude: [globs::exclusions(&job.exclude)?, globs::exclusions(&all.exclude)?].concat(),
             labels: all.labels.clone().into_iter().chain(job.labels.clone()).collect(),
             format: job.format,

@@ -6,3 +6,4 @@ pub(crate) mod harness;
 mod losses;
 mod problems;
 mod roles;
+mod sources;
