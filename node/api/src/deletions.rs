@@ -80,6 +80,8 @@ open_enum! {
         Versions = "versions",
         /// The disks of forwarders.
         Forwarders = "forwarders",
+        /// The members, if the node that answers is a forwarder.
+        Members = "members",
     }
 }
 

@@ -23,6 +23,7 @@ pub mod problems;
 pub mod push;
 pub mod retention;
 pub mod rules;
+pub mod scope;
 pub mod settings;
 pub mod slices;
 pub mod status;

@@ -128,6 +128,7 @@ impl Client {
         let request = self.agent.get(format!("{}{path}", self.base));
         match self.complete(request, parameters, headers).call() {
             Ok(response) if response.status().is_success() => {
+                super::scope::note(response.headers());
                 let body = response.into_body().into_with_config().limit(ANSWER_BYTES_MAX).reader();
                 let (sender, lines) = sync_channel(LINES_WAITING_MAX);
                 // The node's timeouts would end the response if reading paused while a pager blocks the output.
@@ -216,6 +217,7 @@ impl Client {
     fn read(&self, outcome: Result<Response<Body>, ureq::Error>) -> Result<Answer, ClientError> {
         let lost = |error| self.failed(error);
         let mut response = outcome.map_err(lost)?;
+        super::scope::note(response.headers());
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok()).map(str::trim);
         let (copies, complete) = (header("logmesh-copies"), header("logmesh-complete"));
         let (copies, complete) = (copies.and_then(|n| n.parse().ok()), complete.map(|word| word == "true"));

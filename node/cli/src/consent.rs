@@ -38,7 +38,9 @@ impl Consent {
                 if effect.harmful || self.dry_run || !effect.notes.is_empty() {
                     print(&effect);
                 }
-                effect.harmful.then(|| format!("Change {} on all nodes?", printable(&effect.difference.subject)))
+                effect
+                    .harmful
+                    .then(|| format!("Change {} {}?", printable(&effect.difference.subject), crate::scope::nodes()))
             }
             None if self.dry_run => return Err(Failure::NotDone(format!("{NO_PREVIEW}; nothing was changed"))),
             None => {

@@ -27,7 +27,7 @@ use super::output::{Paint, human_count, printable, stderr, stdout, table, warn};
 use super::period::{Period, now};
 use super::query::error::located;
 use super::shortening::Shortening;
-use super::{Exit, Failure};
+use super::{Exit, Failure, scope};
 
 /// Deletes log entries on all nodes, after showing them.
 ///
@@ -139,8 +139,8 @@ impl Delete {
             return Ok(Exit::Done);
         }
         let mut out = stdout();
-        let question = if self.now { ERASE_QUESTION } else { "Delete them on all nodes?" };
-        if self.dry_run || (!self.yes && !confirmed(question)?) {
+        let question = if self.now { erase_question() } else { format!("Delete them {}?", scope::nodes()) };
+        if self.dry_run || (!self.yes && !confirmed(&question)?) {
             writeln!(out, "nothing was deleted")?;
             return Ok(if self.dry_run { Exit::Done } else { Exit::Failed });
         }
@@ -156,7 +156,7 @@ impl Delete {
         };
         let tenant = if node.tenant.is_some() { " with the same --tenant" } else { "" };
         let next = match made.map(|made| printable(&made.request_id)) {
-            Some(_) if self.now => format!("; {ERASING}\n{}", status::UNTOUCHED),
+            Some(_) if self.now => format!("; {}", erasing()),
             Some(id) => format!("; to undo this within 24 hours, run `logmesh delete --undo {id}`{tenant}"),
             None => String::new(),
         };
@@ -214,12 +214,12 @@ impl Delete {
             return Err(Failure::NotDone("no deletion has this id; see `logmesh delete --list`".to_owned()));
         };
         write!(out, "{}", listed(&[deletion]))?;
-        if !self.yes && !confirmed(ERASE_QUESTION)? {
+        if !self.yes && !confirmed(&erase_question())? {
             writeln!(out, "nothing was erased")?;
             return Ok(Exit::Failed);
         }
         let reach = node.reach(&node.post(ERASE_PATH, &[("request_id", id)])?);
-        writeln!(out, "ordered {reach}; {ERASING}\n{}", status::UNTOUCHED)?;
+        writeln!(out, "ordered {reach}; {}", erasing())?;
         Ok(Exit::Done)
     }
 }
@@ -314,6 +314,9 @@ impl Node<'_> {
 
     /// Says on which nodes a deletion or its cancellation applies. A token may lack the right to list the members.
     fn reach(&self, answer: &Answer) -> String {
+        if scope::is_one_host() {
+            return scope::nodes().to_owned();
+        }
         reach(answer.copies, super::status::ask(&self.client).ok().as_ref().map(|(mesh, _)| &mesh.members[..]))
     }
 
@@ -321,6 +324,20 @@ impl Node<'_> {
     fn deletions(&self) -> Result<Vec<DeleteRequest>, ClientError> {
         self.ask(PATH, &[])?.json(&self.client)
     }
+}
+
+fn erase_question() -> String {
+    let disks = if scope::is_one_host() { "the disk of this host only" } else { "all disks" };
+    format!("Erase them from {disks}? This cannot be undone.")
+}
+
+/// Says what follows the order to erase, and which copies it does not reach.
+fn erasing() -> String {
+    let (subject, untouched) = match scope::is_one_host() {
+        true => ("this host is", logmesh_api::scope::DELETION),
+        false => ("the nodes are", status::UNTOUCHED),
+    };
+    format!("{subject} erasing the entries, and `logmesh delete --status` shows where bytes remain\n{untouched}")
 }
 
 /// Asks the user. Fails if there is no terminal to ask at.
@@ -389,8 +406,6 @@ Examples:
 const ALWAYS: &str = "36500d";
 const TEXT_NOTICE: &str = "Besides the following entries, this covers those that have the text in an escaped form or lack the label \
     service_name. Its erasure also blanks the text in the audit trail, alerts, views, dashboards, silences and baselines.";
-const ERASE_QUESTION: &str = "Erase them from all disks? This cannot be undone.";
-const ERASING: &str = "the nodes are erasing the entries, and `logmesh delete --status` shows where bytes remain";
 /// Maximum size of a query that is read. The node accepts much less.
 const INPUT_BYTES_MAX: u64 = 16 << 10;
 /// Maximum time to wait for an answer. Longer than any sensible `query.timeout`.

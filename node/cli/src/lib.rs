@@ -58,6 +58,7 @@ mod retry;
 mod rules;
 mod run;
 mod samples;
+mod scope;
 mod set;
 mod shortening;
 mod status;
@@ -76,6 +77,9 @@ pub fn main(version: &'static str, serve: Serve) -> ExitCode {
     let definition = || Cli::command().version(version);
     let parsed = Cli::from_arg_matches(&definition().get_matches());
     let Cli { command } = parsed.unwrap_or_else(|error| error.format(&mut definition()).exit());
+    if matches!(command, Command::Join(_) | Command::Invite(_) | Command::Push(_)) {
+        scope::omit_warning();
+    }
     match command.run(definition, serve) {
         Ok(done) => done.into(),
         // The reader has closed the pipe, as in `logmesh query … | head`.

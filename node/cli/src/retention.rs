@@ -115,7 +115,7 @@ fn apply(client: &Client, class: Option<&str>, consent: Consent) -> Result<Exit,
         let older = || Failure::NotDone("this node runs an older release, which always waits; upgrade it".to_owned());
         let (effect, name) = (effect.ok_or_else(older)?, printable(class));
         consent::print(&effect);
-        if consent.is_explicit(&format!("Delete these records of the class {name} on all nodes now?"))? {
+        if consent.is_explicit(&format!("Delete these records of the class {name} {} now?", crate::scope::nodes()))? {
             let terms = effect.difference.after.unwrap_or_default();
             Request::Post(APPLY_PATH, &[("class", class), ("terms", &terms)]).send(client)?;
             consent::say(&format!("{name} has {} now; `logmesh retention list` shows its size\n", printable(&terms)));

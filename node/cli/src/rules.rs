@@ -167,7 +167,7 @@ fn add(target: &Target, consent: Consent, name: &str, definition: &Definition) -
     if consent.submit(&client, Request::Post(PATH, &borrowed))?.is_none() {
         return Ok(());
     }
-    Ok(writeln!(stdout(), "rule {name} applies to new records; the other nodes follow within seconds")?)
+    Ok(writeln!(stdout(), "rule {name} applies to new records; {}", crate::scope::others())?)
 }
 
 fn list(target: &Target) -> Result<(), Failure> {
@@ -188,7 +188,7 @@ fn remove(target: &Target, consent: Consent, name: &str) -> Result<(), Failure> 
     if consent.submit(&target.client(ANSWER_TIMEOUT)?, Request::Delete(PATH, &[("name", name)]))?.is_none() {
         return Ok(());
     }
-    Ok(writeln!(stdout(), "rule {name} is removed; the other nodes follow within seconds")?)
+    Ok(writeln!(stdout(), "rule {name} is removed; {}", crate::scope::others())?)
 }
 
 fn fetch(target: &Target) -> Result<Vec<ListedRule>, Failure> {

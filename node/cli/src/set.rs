@@ -33,10 +33,8 @@ impl Set {
             return Ok(Exit::Done);
         }
         let (name, value) = (printable(&self.name), printable(&self.value));
-        writeln!(
-            stdout(),
-            "{name} is {value} now; the other nodes follow within seconds, and those that are away when they return"
-        )?;
+        let away = if crate::scope::is_one_host() { "" } else { ", and those that are away when they return" };
+        writeln!(stdout(), "{name} is {value} now; {}{away}", crate::scope::others())?;
         Ok(Exit::Done)
     }
 }

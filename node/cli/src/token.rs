@@ -103,6 +103,7 @@ impl Revoke {
         let client = self.target.client(ANSWER_TIMEOUT)?;
         client.delete(PATH, &[("id", id)], &[])?.accepted(&client)?;
         let note = "a node that is away accepts it until it reaches another node";
+        let note = if crate::scope::is_one_host() { crate::scope::others() } else { note };
         writeln!(stdout(), "token {} is revoked; {note}", printable(id))?;
         Ok(Exit::Done)
     }

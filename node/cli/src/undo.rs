@@ -30,10 +30,10 @@ impl Undo {
         let (subject, user, node) = (printable(&last.difference.subject), printable(&last.user), printable(&last.node));
         say(&format!("{user} changed {subject} on node {node} at {}. Undoing it means:\n", local_time(&last.time)));
         consent::print(&effect);
-        if self.consent.is_given(Some("Undo this change on all nodes?"))? {
+        if self.consent.is_given(Some(&format!("Undo this change {}?", crate::scope::nodes())))? {
             // With the id, a change that arrives during the question is not undone in its place.
             Request::Post(UNDO_PATH, &[("id", &last.id)]).send(&client)?;
-            writeln!(stdout(), "the change of {subject} is undone; the other nodes follow within seconds")?;
+            writeln!(stdout(), "the change of {subject} is undone; {}", crate::scope::others())?;
         }
         Ok(Exit::Done)
     }

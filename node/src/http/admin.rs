@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use logmesh_alerts::watchdog;
@@ -50,6 +50,14 @@ pub(super) async fn wrong_method(method: Method, uri: Uri) -> Refused {
 /// Answers on a forwarder for the routes that need a member.
 pub(super) async fn only_on_members(_: Request, _: Next) -> Refused {
     Refused::new(StatusCode::CONFLICT, "this node is a forwarder, and no member of the mesh; ask a member")
+}
+
+/// Marks the answer of a forwarder, and names its member.
+pub(super) async fn only_this_host(State(app): State<SharedApp>, mut response: Response) -> Response {
+    let member = app.forwarding.as_ref().and_then(|forwarding| forwarding.status(false).member);
+    let member = member.as_ref().or(app.config.forward.to.first()).and_then(|url| url.parse().ok());
+    response.headers_mut().insert(logmesh_api::scope::HEADER, member.unwrap_or(HeaderValue::from_static("URL")));
+    response
 }
 
 /// `/metrics`

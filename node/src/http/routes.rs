@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use axum::extract::{DefaultBodyLimit, State};
 use axum::handler::Handler;
-use axum::middleware::{from_fn, from_fn_with_state};
+use axum::middleware::{from_fn, from_fn_with_state, map_response_with_state};
 use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Json, Router};
@@ -35,6 +35,9 @@ pub(crate) fn router(app: SharedApp) -> Router {
         let handlers = if is_unaudited { handlers.route_layer(from_fn(audit::exempt)) } else { handlers };
         let is_refused = needs_member && app.forwarding.is_some();
         let handlers = if is_refused { handlers.route_layer(from_fn(admin::only_on_members)) } else { handlers };
+        let is_local = app.forwarding.is_some() && matches!(rule, Rule::Needs(right) if right != Right::Push);
+        let mark = map_response_with_state(app.clone(), admin::only_this_host);
+        let handlers = if is_local { handlers.route_layer(mark) } else { handlers };
         let handlers = match rule {
             Rule::Needs(Right::Push) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_push)),
             Rule::Needs(Right::Read) => handlers

@@ -6,4 +6,5 @@ pub(crate) mod harness;
 mod losses;
 mod problems;
 mod roles;
+mod scope;
 mod sources;

@@ -49,7 +49,7 @@ impl Remove {
             Err(Failure::Client(ClientError::Refused { status: 403, .. })) => (1, place),
             Err(failure) => return Err(failure),
         };
-        if !consent.is_given(Some(&format!("Remove {what}, on all nodes?")))? {
+        if !consent.is_given(Some(&format!("Remove {what}, {}?", crate::scope::nodes())))? {
             writeln!(stdout(), "would remove {what}")?;
             return Ok(Exit::Done);
         }

@@ -36,7 +36,10 @@ impl Client {
         let lost = |error| self.failed(ureq::Error::Io(error));
         let stream = self.stream(request.uri()).map_err(lost)?;
         match tungstenite::client(request, stream) {
-            Ok((socket, _)) => Ok(socket),
+            Ok((socket, response)) => {
+                crate::scope::note(response.headers());
+                Ok(socket)
+            }
             Err(HandshakeError::Failure(Error::Http(response))) => {
                 let said = response.body().as_deref().map(String::from_utf8_lossy).unwrap_or_default();
                 Err(self.refused(response.status().as_u16(), said.trim()))

@@ -69,6 +69,7 @@ fn state(progress: &RequestProgress, is_clean: bool) -> String {
         }
         ErasureStage::Erasing if progress.in_archive => "being erased, also in the archive".to_owned(),
         ErasureStage::Erasing => "being erased".to_owned(),
+        ErasureStage::Erased if crate::scope::is_one_host() => "erased on this host only".to_owned(),
         ErasureStage::Erased if is_clean => "erased".to_owned(),
         ErasureStage::Erased => "erased; see below".to_owned(),
         ErasureStage::Other(word) => printable(word),

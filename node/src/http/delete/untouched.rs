@@ -25,8 +25,9 @@ use crate::http::refusal::Refused;
 pub(super) async fn places(app: &App, requests: &[RequestStatus]) -> Result<Vec<Untouched>, Refused> {
     let ordered = requests.iter().filter(|it| matches!(it.stage, RequestStage::Erasing | RequestStage::Erased));
     let rows = Vec::from_iter(ordered.map(|request| &request.row));
+    let members = app.forwarding.as_ref().map(|_| found(Place::Members, logmesh_api::scope::DELETION.to_owned()));
     if rows.is_empty() {
-        return Ok(Vec::new());
+        return Ok(Vec::from_iter(members));
     }
     let mut places = vec![named(Place::Outside, OUTSIDE), named(Place::Outside, BELOW)];
     if !rows.iter().all(|row| Texts::is_of(row)) {
@@ -38,7 +39,7 @@ pub(super) async fn places(app: &App, requests: &[RequestStatus]) -> Result<Vec<
         places.extend((start > Timestamp::default()).then(|| named(Place::OtherEntries, &earlier)));
         places.extend(with_texts(app).await?);
     }
-    places.extend(forwarders(app));
+    places.extend(members.or_else(|| forwarders(app)));
     let (versions, unlisted) = tokio::join!(versions(app, &rows), unlisted_copies(app));
     places.extend(versions.into_iter().chain(unlisted));
     Ok(places)
