@@ -146,7 +146,7 @@ impl RuleFlags {
             Some(words) => Some(format!("{levels} {words}")),
             None => Some(levels),
         };
-        Definition { action, tenant, selector, regex, preset, replacement, words, filter, one_in }
+        Definition { action, tenant, selector, regex, preset, replacement, words, filter, one_in, stamps: None }
     }
 }
 

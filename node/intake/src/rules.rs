@@ -3,6 +3,7 @@
 
 mod cells;
 mod condition;
+mod forwarded;
 pub mod idle;
 mod password;
 mod pattern;
@@ -54,6 +55,9 @@ pub struct Definition {
     /// The number of matching records for each one that a sample keeps.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub one_in: Option<u32>,
+    /// The labels that members will stamp on the records. Only the copy for a forwarder has them, and only if its filter tests one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stamps: Option<Vec<(String, String)>>,
 }
 
 /// The effect of a rule.
@@ -237,15 +241,15 @@ impl Rule {
 
     /// Redacts `text`, and returns whether it has changed. The text grows by at most `spare_bytes`, which are reduced
     /// accordingly. If they do not suffice, the replacement is `*`, which is never longer than a match. `name` is
-    /// the name of the field whose value is `text`.
-    fn redact(&self, name: Option<&str>, text: &mut Cow<'_, str>, spare_bytes: &mut usize) -> bool {
+    /// the name of the field whose value is `text`. Matches inside the texts `kept` stay.
+    fn redact(&self, name: Option<&str>, text: &mut Cow<'_, str>, spare_bytes: &mut usize, kept: &[String]) -> bool {
         let Some(pattern) = &self.pattern else { return false };
         // Presets do not depend on names, so they need no second search.
         let name = name.filter(|_| self.definition.preset.is_none());
-        let Some(mut redacted) = pattern.replace(name, text, self.replacement()) else { return false };
+        let Some(mut redacted) = pattern.replace(name, text, self.replacement(), kept) else { return false };
         let bytes_max = text.len() + *spare_bytes;
         if redacted.len() > bytes_max {
-            redacted = pattern.replace(name, text, "*").expect("the pattern has just matched");
+            redacted = pattern.replace(name, text, "*", kept).expect("the pattern has just matched");
         }
         *spare_bytes = bytes_max - redacted.len();
         *text = Cow::Owned(redacted);
@@ -279,6 +283,10 @@ pub struct StreamRules {
     drops: Vec<usize>,
     /// The labels as they were sent. Set if one of `drops` has a filter or samples.
     labels: Option<Labels>,
+    /// The labels as a member will see them. Set if one of `drops` has stamps.
+    stamped: Option<Labels>,
+    /// The replacements that a forwarder may have put into the records.
+    replacements: Vec<String>,
     /// Each index comes with whether the rule has changed the labels.
     redactions: Vec<(usize, bool)>,
 }
@@ -310,16 +318,17 @@ impl<'a> Filter<'a> {
     /// Returns the redacted labels of a stream, and the rules for its records.
     pub fn stream(&self, labels: &Labels) -> (Labels, StreamRules) {
         let mut pairs: Vec<_> = labels.iter().map(|(name, value)| (name, Cow::from(value))).collect();
-        let mut rules = StreamRules::default();
+        let mut rules = StreamRules { replacements: self.replacements(labels), ..StreamRules::default() };
         for (at, Applied { rule, .. }) in self.rules.iter().enumerate().filter(|(_, it)| it.rule.applies_to(labels)) {
             let redact = |changed, (name, value): &mut (&str, Cow<'_, str>)| {
                 let mut spare_bytes = self.limits.label_value_bytes_max.saturating_sub(value.len());
                 // The id of a forwarder is random, so a rule for numbers would change it by chance.
                 let is_id =
                     *name == ID_LABEL && value.len() == 16 && value.bytes().all(|byte| byte.is_ascii_hexdigit());
-                (!is_id && rule.redact(Some(name), value, &mut spare_bytes)) || changed
+                (!is_id && rule.redact(Some(name), value, &mut spare_bytes, &rules.replacements)) || changed
             };
             match rule.definition.action {
+                Action::Drop | Action::Sample if rules.is_selector_in_doubt(rule, labels) => {}
                 Action::Drop | Action::Sample => rules.drops.push(at),
                 Action::Redact => rules.redactions.push((at, pairs.iter_mut().fold(false, redact))),
             }
@@ -327,6 +336,8 @@ impl<'a> Filter<'a> {
         let definition = |at: &usize| &self.rules[*at].rule.definition;
         rules.drops.sort_by_key(|at| definition(at).one_in.map(Reverse));
         rules.labels = rules.drops.iter().any(|at| definition(at).filters_or_samples()).then(|| labels.clone());
+        let stamps = rules.drops.iter().find_map(|at| definition(at).stamps.as_ref());
+        rules.stamped = stamps.map(|stamps| forwarded::stamp(labels, stamps));
         (Labels::new(pairs.into_iter().map(|(name, value)| (name.to_owned(), value.into_owned()))), rules)
     }
 
@@ -335,7 +346,8 @@ impl<'a> Filter<'a> {
         // No rule may see the rate that a forwarder has added.
         let reads_metadata = rules.labels.is_some() || !rules.redactions.is_empty();
         let mut one_in = if reads_metadata { sample::take_rate(&mut content.metadata) } else { None };
-        if let Some(at) = rules.drops.iter().copied().find(|at| self.matches(*at, rules, &content)) {
+        let applies = |at: &usize| self.matches(*at, rules, &content) && self.matched_as_sent(*at, rules, &content);
+        if let Some(at) = rules.drops.iter().copied().find(applies) {
             let applied = &mut self.rules[at];
             applied.has_matched = true;
             match (applied.rule.definition.one_in, &rules.labels) {
@@ -360,18 +372,8 @@ impl<'a> Filter<'a> {
         }
         let (Some(condition), Some(labels)) = (&rule.condition, &rules.labels) else { return true };
         let predicate = self.predicates[at].get_or_insert_with(|| condition.lend());
-        predicate.accepts(labels, &content.metadata, &content.line) && !self.was_redacted(rules, labels, content)
-    }
-
-    /// Tells whether a forwarder may have redacted a record. It has then kept the record for its whole text, in which a filter
-    /// such as `!= "ann@example.org"` may have found an exception.
-    fn was_redacted(&self, rules: &StreamRules, labels: &Labels, content: &Content<'_>) -> bool {
-        let is_in_record = |text: &str| {
-            let values = metadata_pairs(&content.metadata).into_iter().chain(labels.iter()).map(|(_, value)| value);
-            values.chain([&*content.line]).any(|value| value.contains(text))
-        };
-        let mut replacements = rules.redactions.iter().map(|(at, _)| self.rules[*at].rule.replacement());
-        labels.value(ID_LABEL).is_some() && replacements.any(is_in_record)
+        let stamped = rules.stamped.as_ref().filter(|_| rule.definition.stamps.is_some());
+        predicate.accepts(stamped.unwrap_or(labels), &content.metadata, &content.line)
     }
 
     fn redact<'r>(
@@ -385,10 +387,10 @@ impl<'a> Filter<'a> {
         let mut metadata_spare_bytes = self.limits.metadata_bytes_max.saturating_sub(metadata.len());
         for &(at, mut changed) in &rules.redactions {
             let Applied { rule, records, .. } = &mut self.rules[at];
-            changed |= rule.redact(None, &mut line, &mut line_spare_bytes);
-            pairs
-                .iter_mut()
-                .for_each(|(name, value)| changed |= rule.redact(Some(name), value, &mut metadata_spare_bytes));
+            changed |= rule.redact(None, &mut line, &mut line_spare_bytes, &rules.replacements);
+            pairs.iter_mut().for_each(|(name, value)| {
+                changed |= rule.redact(Some(name), value, &mut metadata_spare_bytes, &rules.replacements)
+            });
             for ((name, text), (_, sent)) in pairs.iter_mut().zip(&sent_pairs).take_while(|_| changed) {
                 if *name != DETECTED_LEVEL {
                     let line = Text { sent: &sent_line, text: &mut line, spare_bytes: &mut line_spare_bytes };
@@ -416,8 +418,17 @@ impl<'a> Filter<'a> {
     }
 }
 
+/// Tells whether only members may see the rule with this name.
+pub(crate) fn is_secret(name: &str) -> bool {
+    name.get(..SECRET_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(SECRET_PREFIX))
+}
+
 /// The beginning of the keys of policies that contain rules. The name of the rule follows.
 pub const PREFIX: &str = logmesh_runtime::policies::kinds::Kind::Rule.prefix();
+/// The beginning of the names of rules that no forwarder may see.
+const SECRET_PREFIX: &str = "secret";
+/// The end of the name of the copy that a forwarder gets for its default tenant.
+pub(crate) const COPY_SUFFIX: &str = ".default";
 /// Default replacement.
 const REPLACEMENT: &str = "[redacted]";
 /// Maximum bytes of a name or a replacement.

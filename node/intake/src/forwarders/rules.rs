@@ -8,10 +8,10 @@ use logmesh_runtime::policies::PolicyTable;
 use serde_json::Value;
 
 use super::key::Identity;
-use crate::rules::{Definition, PREFIX};
+use crate::rules::{COPY_SUFFIX, Definition, PREFIX, is_secret};
 
-/// Returns the rules of a forwarder by name. Leaves out secret ones, those for which `has_erased_text` holds, and those whose
-/// filter tests a stamped label, which the forwarder would take for absent.
+/// Returns the rules of a forwarder by name. Leaves out secret ones, and those for which `has_erased_text` holds. A filter
+/// that tests a stamped label comes with the stamps. Release 0.2.0 ignores such a rule, and leaves it to members.
 pub fn for_host(
     table: &PolicyTable,
     identity: &Identity,
@@ -20,7 +20,7 @@ pub fn for_host(
     let (mut rules, stamps) = (BTreeMap::new(), identity.stamps());
     for (key, text) in table.with_prefix(PREFIX) {
         let name = &key[PREFIX.len()..];
-        if name.to_ascii_lowercase().starts_with(SECRET_PREFIX) || has_erased_text(key) || has_erased_text(text) {
+        if is_secret(name) || has_erased_text(key) || has_erased_text(text) {
             continue;
         }
         let Ok(mut rule) = serde_json::from_str::<Definition>(text) else { continue };
@@ -28,9 +28,8 @@ pub fn for_host(
             let name = name.trim_start_matches("sent_").trim_end_matches("_extracted");
             stamps.iter().any(|(stamped, _)| stamped == name)
         };
-        if rule.tested_names().is_none_or(|names| names.iter().any(is_stamped)) {
-            continue;
-        }
+        let Some(tested) = rule.tested_names() else { continue };
+        rule.stamps = tested.iter().any(is_stamped).then(|| stamps.clone());
         if let Some(selector) = rule.selector.take() {
             let Some(rest) = without_stamps(&selector, &stamps) else { continue };
             rule.selector = Some(rest);
@@ -41,7 +40,7 @@ pub fn for_host(
             }
             if tenant != "default" && identity.key.tenant_for("default") == Some(tenant) {
                 let copy = Definition { tenant: Some("default".to_owned()), ..rule.clone() };
-                rules.insert(format!("{name}.default"), serde_json::json!(copy));
+                rules.insert(format!("{name}{COPY_SUFFIX}"), serde_json::json!(copy));
             }
         }
         rules.insert(name.to_owned(), serde_json::json!(rule));
@@ -64,9 +63,6 @@ fn without_stamps(selector: &str, stamps: &[(String, String)]) -> Option<String>
         }
     }
 }
-
-/// The beginning of the names of rules that no forwarder may see.
-const SECRET_PREFIX: &str = "secret";
 
 #[cfg(test)]
 mod tests {

@@ -16,7 +16,7 @@ use tracing::error;
 use super::IntakeError;
 use super::drops::RecentDrops;
 use super::rewrite::{Edit, arrivals, rewrite};
-use crate::rules::{Applied, Content, Definition, Filter, PREFIX, Rule, StreamRules};
+use crate::rules::{Applied, COPY_SUFFIX, Content, Definition, Filter, PREFIX, Rule, StreamRules};
 
 /// The compiled rules of all tenants.
 pub(super) struct Rules(Mutex<Compiled>);
@@ -155,7 +155,7 @@ impl Rules {
         let Compiled { policies, rules, drops } = &mut *self.0.lock();
         if policies.iter().any(|table| table.borrow().has_changed()) {
             let tables = Vec::from_iter(policies.iter_mut().map(|table| table.borrow_and_update().clone()));
-            let compiled = tables.iter().flat_map(|table| table.with_prefix(PREFIX)).filter_map(|(key, text)| {
+            let compiled = tables.iter().flat_map(|table| in_order(table)).filter_map(|(key, text)| {
                 let rule = &key[PREFIX.len()..];
                 compile(rules, rule, text).inspect_err(|why| error!(rule, why, "rule ignored; upgrade this node")).ok()
             });
@@ -170,6 +170,13 @@ impl Rules {
         }
         rules.clone()
     }
+}
+
+/// Returns the keys and the texts of the rules. The copy for the default tenant of a forwarder has the place of its original.
+fn in_order(table: &PolicyTable) -> Vec<(&str, &str)> {
+    let mut rules = Vec::from_iter(table.with_prefix(PREFIX));
+    rules.sort_by_key(|(key, _)| key.strip_suffix(COPY_SUFFIX).filter(|it| table.get(it).is_some()).unwrap_or(key));
+    rules
 }
 
 fn is_dropping(rule: &Rule) -> bool {

@@ -3,7 +3,11 @@
 
 use logmesh_analysis::capture::Capture;
 use logmesh_analysis::words::{Words, all_streams, is_meant_as_logql};
-use logmesh_logql::{Expr, FieldLimit, LabelFilter, LogExpr, ParseError, Predicate, Stage, needed_labels, parse};
+use logmesh_logql::{
+    ERROR, Expr, FieldLimit, LabelFilter, LineFilter, LineOp, LogExpr, MatchOp, Matcher, ParseError, Predicate, Stage,
+    needed_labels, parse,
+};
+use logmesh_protocol::record::DETECTED_LEVEL;
 use parking_lot::Mutex;
 
 /// A checked filter.
@@ -32,6 +36,23 @@ impl Condition {
         Ok(Self { log, spare: Mutex::new(vec![compiled]) })
     }
 
+    /// Tells whether a record can pass because it lacks a text. Labels for which `is_intact` holds do not count.
+    pub(super) fn has_exceptions(&self, is_intact: &dyn Fn(&str) -> bool) -> bool {
+        let excludes = |filter: &LineFilter| {
+            matches!(filter.op, LineOp::NotContains | LineOp::NotMatch | LineOp::NotPattern | LineOp::NotWords)
+        };
+        self.log.stages.iter().any(|stage| match stage {
+            Stage::LineFilter(filter) => excludes(filter),
+            Stage::LabelFilter(filter) => excludes_value(filter, is_intact),
+            Stage::LabelsOrWords(labels, lines) => {
+                labels.iter().any(|filter| excludes_value(filter, is_intact)) || lines.iter().any(excludes)
+            }
+            Stage::LineFormat(_) | Stage::LabelFormat(_) => true,
+            Stage::Json(_) | Stage::Logfmt { .. } | Stage::Fields(_) | Stage::Pattern(_) | Stage::Regexp(_) => false,
+            Stage::Unpack | Stage::Decolorize | Stage::Drop(_) | Stage::Keep(_) => false,
+        })
+    }
+
     /// Returns a compiled filter for one thread.
     pub(super) fn lend(&self) -> Predicate {
         let spare = self.spare.lock().pop();
@@ -50,6 +71,21 @@ impl Condition {
 /// Returns the names of the labels and fields that a filter reads, or `None` if it is invalid or may read any.
 pub(super) fn tested_names(filter: &str) -> Option<Vec<String>> {
     needed_labels(&read(filter).ok()?.stages)
+}
+
+fn excludes_value(filter: &LabelFilter, is_intact: &dyn Fn(&str) -> bool) -> bool {
+    match filter {
+        LabelFilter::Text(Matcher { name, op, value }) => {
+            let is_negative = value.is_empty() || matches!(op, MatchOp::NotEqual | MatchOp::NotMatch);
+            let is_harmless = name == DETECTED_LEVEL || (name == ERROR && *op == MatchOp::Equal) || is_intact(name);
+            is_negative && !is_harmless
+        }
+        LabelFilter::Ip { name, negative, .. } => *negative && !is_intact(name),
+        LabelFilter::Compare { .. } => false,
+        LabelFilter::And(one, other) | LabelFilter::Or(one, other) => {
+            excludes_value(one, is_intact) || excludes_value(other, is_intact)
+        }
+    }
 }
 
 fn read(filter: &str) -> Result<LogExpr, String> {

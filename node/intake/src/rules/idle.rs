@@ -30,7 +30,7 @@ impl Matches {
 
 /// Returns a short id for the name of a rule. The copy that a forwarder gets for its default tenant has the same one.
 pub(crate) fn id(name: &str) -> String {
-    blake3::hash(name.trim_end_matches(".default").as_bytes()).to_hex()[..ID_DIGITS].to_owned()
+    blake3::hash(name.trim_end_matches(super::COPY_SUFFIX).as_bytes()).to_hex()[..ID_DIGITS].to_owned()
 }
 
 /// Returns the key of a rule's mark.

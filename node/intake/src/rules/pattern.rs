@@ -82,8 +82,8 @@ impl Pattern {
     }
 
     /// Replaces all secrets that are not empty. Returns `None` if there are none. If `text` is the value of the field
-    /// `name`, also replaces its parts that are secrets in `name=text`.
-    pub(super) fn replace(&self, name: Option<&str>, text: &str, replacement: &str) -> Option<String> {
+    /// `name`, also replaces its parts that are secrets in `name=text`. Secrets inside one of the texts `kept` stay.
+    pub(super) fn replace(&self, name: Option<&str>, text: &str, replacement: &str, kept: &[String]) -> Option<String> {
         let mut secrets = self.secrets(text);
         if let Some(name) = name {
             let in_text = |at: usize| at.saturating_sub(name.len() + 1);
@@ -91,6 +91,7 @@ impl Pattern {
             secrets.extend(named.iter().map(|secret| in_text(secret.start)..in_text(secret.end)));
             secrets.sort_by_key(|secret| secret.start);
         }
+        secrets.retain(|secret| !kept.iter().any(|kept| is_inside(text, secret, kept)));
         let (mut replaced, mut copied) = (String::new(), 0);
         for secret in secrets.into_iter().filter(|secret| !secret.is_empty()) {
             if secret.start >= copied {
@@ -133,6 +134,11 @@ impl Pattern {
                 (found.start() + 1..next).take(4).find(|at| ends_with_escape(&text.as_bytes()[..*at])).unwrap_or(next);
         }
     }
+}
+
+/// Tells whether a part of `text` lies inside an occurrence of `whole`.
+fn is_inside(text: &str, part: &Range<usize>, whole: &str) -> bool {
+    (part.end.saturating_sub(whole.len())..=part.start).any(|at| text.as_bytes()[at..].starts_with(whole.as_bytes()))
 }
 
 /// Returns the card number at the beginning of `found`. Parts of words, such as hashes, and fractions do not count.
@@ -195,7 +201,7 @@ mod tests {
         for case in cases {
             let text = case.replace(['«', '»'], "");
             let expected = case.split(['«', '»']).step_by(2).collect::<Vec<_>>().join("#");
-            assert_eq!(pattern.replace(None, &text, "#").unwrap_or(text), expected);
+            assert_eq!(pattern.replace(None, &text, "#", &[]).unwrap_or(text), expected);
         }
     }
 
@@ -245,7 +251,7 @@ mod tests {
     #[test]
     fn a_field_matches_with_and_without_its_name() {
         for (regex, expected) in [(r"pw=\S+", "# b"), ("^a", "# b"), (r"\w", "# #"), ("pw=.*|b", "#"), ("pw=", "a b")] {
-            let replaced = Pattern::new(regex).unwrap().replace(Some("pw"), "a b", "#");
+            let replaced = Pattern::new(regex).unwrap().replace(Some("pw"), "a b", "#", &[]);
             assert_eq!(replaced.as_deref().unwrap_or("a b"), expected, "{regex}");
         }
     }
