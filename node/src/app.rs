@@ -1,6 +1,7 @@
 //! The state of a running node, which handlers and background jobs share.
 
 mod archive;
+pub(crate) mod deposits;
 mod forwarders;
 pub(crate) mod lifecycle;
 mod members;

@@ -49,6 +49,9 @@ pub struct Answer {
     pub credential: Option<String>,
     /// Set if the forwarder does not know the present terms.
     pub terms: Option<Terms>,
+    /// Set if a deposit has asked for the positions of a predecessor, and there was one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inherited: Option<crate::deposits::Positions>,
 }
 
 /// The part of a mesh's state that a forwarder may know.

@@ -10,6 +10,7 @@ pub mod changes;
 pub mod costs;
 pub mod dashboards;
 pub mod deletions;
+pub mod deposits;
 pub mod explain;
 pub mod export;
 pub mod fields;

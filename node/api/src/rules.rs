@@ -13,7 +13,7 @@ pub struct ListedRule {
     pub name: String,
     /// The definition as it is stored. It has no type here, because a later release may have written it.
     pub rule: Value,
-    /// Number of records that the rule has dropped or changed on this node since its start.
+    /// Number of records that the rule has dropped or changed since the start of this node, on it and on the forwarders that send to it.
     pub records: u64,
     /// For how many days a rule that drops or samples has matched nothing on any node or forwarder, if these are three or more.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -16,8 +16,8 @@ use crate::status::SourceStatus;
 
 /// Reads all sources of a host.
 pub struct Collector {
-    files: Files,
-    journal: Option<Journal>,
+    pub(crate) files: Files,
+    pub(crate) journal: Option<Journal>,
     /// The API server, and the name of this host there.
     kubernetes: Option<(logmesh_kubernetes::Api, String)>,
 }

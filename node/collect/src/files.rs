@@ -5,6 +5,7 @@ mod content;
 mod dating;
 mod descriptors;
 mod gaps;
+pub(crate) mod inherited;
 mod lines;
 mod listing;
 mod position;
@@ -443,20 +444,23 @@ fn count_truncation(status: &mut SourceStatus, log: &str) {
 }
 
 fn job_key(job: &Job) -> String {
-    format!("collect/job/{}", job.name)
+    format!("{JOB_PREFIX}{}", job.name)
 }
 
 /// Returns the key that exists once the globs of a job have matched a file.
 fn found_key(job: &Job) -> String {
-    format!("collect/found/{}", &blake3::hash(format!("{} {}", job.name, job.typed_paths).as_bytes()).to_hex()[..16])
+    format!("{FOUND_PREFIX}{}", &blake3::hash(format!("{} {}", job.name, job.typed_paths).as_bytes()).to_hex()[..16])
 }
 
 /// Returns the key of the damage of a compressed file, which is not read again after a restart.
 fn damage_key(id: u64) -> String {
-    format!("collect/damage/{id}")
+    format!("{DAMAGE_PREFIX}{id}")
 }
 
-const FILE_PREFIX: &str = "collect/file/";
+pub(crate) const FILE_PREFIX: &str = "collect/file/";
+pub(crate) const JOB_PREFIX: &str = "collect/job/";
+pub(crate) const FOUND_PREFIX: &str = "collect/found/";
+pub(crate) const DAMAGE_PREFIX: &str = "collect/damage/";
 /// The inode in the position of a file that the node saw being deleted or truncated.
 const NO_INODE: (u64, u64) = (0, 0);
 /// The interval at which the positions of quiet files are stored. After a restart, they bound the age of new lines.

@@ -138,6 +138,26 @@ impl Journal {
         }
     }
 
+    /// Adds the position of an earlier installation. Returns false unless this journal has the entry of its cursor. In another
+    /// journal, the cursor would skip all older entries.
+    pub(crate) fn adopt(&self, now: Timestamp, bytes: &[u8], adopted: &mut Collected) -> bool {
+        let Some(mut position) = decode_position::<Position>(KEY, POSITION_VERSION, bytes) else { return false };
+        let is_foreign = position.cursor.take_if(|cursor| !self.has_entry(cursor)).is_some();
+        position.since_seconds.take_if(|since| self.start != Start::End || *since > now.as_nanos() / 1_000_000_000);
+        adopted.put_position(KEY.to_owned(), &position);
+        !is_foreign
+    }
+
+    fn has_entry(&self, cursor: &str) -> bool {
+        let arguments = Vec::from_iter([format!("--cursor={cursor}")].into_iter().chain(self.root_argument()));
+        let first = Journalctl::start(&arguments).ok().and_then(|process| process.entries.recv_timeout(SEEK_WAIT).ok());
+        first.is_some_and(|entry| is_same_entry(cursor, entry.field("__CURSOR")))
+    }
+
+    fn root_argument(&self) -> Option<String> {
+        (self.root != Path::new("/")).then(|| format!("--root={}", self.root.display()))
+    }
+
     fn start_process(&mut self, now: Timestamp) {
         if self.start == Start::End {
             self.position.since_seconds.get_or_insert(now.as_nanos() / 1_000_000_000);
@@ -146,9 +166,7 @@ impl Journal {
         let cursor = self.position.cursor.as_ref().map(|cursor| format!("--cursor={cursor}"));
         let since = self.position.since_seconds.map(|seconds| format!("--since=@{seconds}"));
         let mut arguments = Vec::from_iter(cursor.or(since));
-        if self.root != Path::new("/") {
-            arguments.push(format!("--root={}", self.root.display()));
-        }
+        arguments.extend(self.root_argument());
         if self.follows {
             arguments.extend(["--follow", "--no-tail"].map(str::to_owned));
         }
@@ -249,13 +267,15 @@ fn metadata(entry: Entry) -> Labels {
     metadata
 }
 
-const KEY: &str = "collect/journal";
+pub(crate) const KEY: &str = "collect/journal";
 /// Prefixes of the fields that only repeat the time or the position of an entry.
 const OMITTED: [&str; 3] = ["__", "_SOURCE_", "SYSLOG_TIMESTAMP"];
 /// The interval at which the rights to the journal's files are checked.
 const RIGHTS_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a failure of `journalctl`.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// Maximum time to find the entry of an inherited cursor.
+const SEEK_WAIT: Duration = Duration::from_secs(10);
 /// How long a poll waits for the entry after the one that it has just read.
 const ENTRY_WAIT: Duration = Duration::from_millis(10);
 /// Maximum duration of a poll while entries keep arriving.

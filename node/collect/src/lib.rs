@@ -15,6 +15,7 @@ mod extract;
 mod files;
 mod globs;
 mod host;
+pub mod inheritance;
 mod job;
 mod journal;
 mod multiline;

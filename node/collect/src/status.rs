@@ -20,6 +20,9 @@ pub struct Status {
     pub last_rejection: Option<String>,
     /// The reason why the records of all tenants, or of one, cannot be stored now.
     pub blocked: Option<String>,
+    /// Why lines that an earlier installation of this host has sent may count twice.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repeats: Option<String>,
 }
 
 /// The state of one source. Counters begin at the start of the node.

@@ -2,6 +2,7 @@
 //! future, within its limits. Reports never travel in gossip; `shell/forwarders.rs` exchanges them.
 
 pub mod cluster;
+pub mod deposits;
 pub mod key;
 pub mod roster;
 pub mod rules;
@@ -41,6 +42,7 @@ pub struct Forwarders {
     /// Limits the large requests that are decoded at a time, so that backlogs leave cores for queries.
     pub decoders: Arc<Semaphore>,
     pub cluster: Option<Cluster>,
+    deposits: deposits::Deposits,
     keys: Mutex<Arc<Keys>>,
     pub receipts: Arc<Mutex<Receipts>>,
 }
@@ -56,6 +58,7 @@ impl Forwarders {
             contacts_version: AtomicU64::new(0),
             decoders: Arc::new(Semaphore::new(available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)))),
             cluster: Cluster::of(config),
+            deposits: deposits::Deposits::default(),
             keys: Mutex::default(),
             receipts: Arc::default(),
         }

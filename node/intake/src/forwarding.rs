@@ -1,6 +1,7 @@
 //! The role of a forwarder: a mesh of one that sends its batches to members. This file has what its job shares with the
 //! intake and the status. A forwarder must never delete a batch that members have not confirmed.
 
+pub mod deposits;
 mod enrol;
 mod link;
 mod request;
@@ -40,6 +41,8 @@ pub struct Forwarding {
     rules: watch::Sender<Arc<PolicyTable>>,
     /// The rules that have recently matched. Members see none of the dropped records, so reports list these rules.
     pub(crate) matches: Arc<Matches>,
+    /// The counts of rules and the positions of collection, for members.
+    pub deposits: deposits::Deposits,
     progress: watch::Sender<Progress>,
     /// The problems of the node besides its delivery, by their kinds.
     pub troubles: Mutex<BTreeMap<String, String>>,
@@ -103,6 +106,7 @@ impl Forwarding {
             terms: watch::Sender::default(),
             rules: watch::Sender::default(),
             matches: Arc::default(),
+            deposits: deposits::Deposits::default(),
             progress: watch::Sender::default(),
             stored: Notify::new(),
             troubles: Mutex::default(),
@@ -132,7 +136,7 @@ impl Forwarding {
     }
 
     /// Returns the rules of the mesh.
-    pub(crate) fn rules(&self) -> watch::Receiver<Arc<PolicyTable>> {
+    pub fn rules(&self) -> watch::Receiver<Arc<PolicyTable>> {
         self.rules.subscribe()
     }
 
@@ -200,6 +204,7 @@ impl Forwarding {
         self.is_collected.store(is_collected, Ordering::SeqCst);
         self.ending.cancel();
         _ = timeout(self.drain_time() + LAST_REPORT_TIME, self.ended.cancelled()).await;
+        self.deposits.finish().await;
     }
 
     fn drain_time(&self) -> Duration {

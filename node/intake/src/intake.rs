@@ -7,6 +7,7 @@ mod error;
 mod known;
 mod rewrite;
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -172,6 +173,14 @@ impl Intake {
         }
     }
 
+    /// Counts the records that rules have dropped or changed on a forwarder, by the ids of the rules. `tenant` is `None` if it
+    /// is unknown.
+    pub fn on_applied_elsewhere(&self, tenant: Option<&str>, records: &BTreeMap<String, u64>) {
+        let effects = self.rules.reported(tenant, records);
+        tenant.inspect(|tenant| _ = self.rules.count_drops(tenant, &effects));
+        effects.count_rules(&self.metrics);
+    }
+
     /// Admits and stores a delivery of about `bytes`. Waits and tries again for as long as a retry can help, so the
     /// caller must drop the future when the node stops. Calls `decode` once for each attempt.
     pub(crate) async fn store_retrying(
@@ -254,6 +263,9 @@ impl Intake {
         let copies = self.push(admitted, groups).await?;
         self.forwarding.iter().for_each(|forwarding| forwarding.on_stored());
         effects.matched().for_each(|rule| self.matches.add(&rule.id, now));
+        if let Some(forwarding) = &self.forwarding {
+            effects.counts().for_each(|(rule, records)| forwarding.deposits.count(&tenant.name, &rule.id, records));
+        }
         let dropped = self.rules.count_drops(&tenant.name, &effects);
         Ok(Stored { accepted, dropped, copies, postponed, warnings: effects.report(&tenant, &self.metrics) })
     }

@@ -1,6 +1,7 @@
 //! The routes for forwarders: enrolment, reports and batches. They accept no token, and other routes accept no credential.
 
 mod batches;
+pub(super) mod deposits;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

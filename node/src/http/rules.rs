@@ -24,7 +24,8 @@ use crate::app::{App, SharedApp};
 /// `GET /logmesh/v1/rules`
 pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Vec<ListedRule>> {
     let table = app.policies.watch().borrow().clone();
-    let rules = table.with_prefix(PREFIX).map(|(key, text)| {
+    let of_mesh = app.forwarding.as_ref().map(|forwarding| forwarding.rules().borrow().clone());
+    let rules = of_mesh.iter().chain([&table]).flat_map(|table| table.with_prefix(PREFIX)).map(|(key, text)| {
         let (name, rule) = (&key[PREFIX.len()..], serde_json::from_str::<Value>(text).unwrap_or_default());
         let records = app.metrics.limits.rule_records(name, rule["action"].as_str().unwrap_or_default());
         ListedRule { name: name.to_owned(), rule, records, idle_days: idle::days(&table, name, Clock::timestamp()) }
@@ -80,6 +81,8 @@ pub(super) fn read_removal(app: &App, uri: &Uri) -> Result<Change, Refused> {
     let subject = Subject::Rule { name: Params::read_known(uri, &["name"])?.required("name")?.to_owned() };
     if subject.value(app).is_none() {
         let sentence = "there is no rule with this name; `logmesh rules list` shows all";
+        let sentence =
+            if app.forwarding.is_some() { "this forwarder has no rule of its own with this name" } else { sentence };
         return Err(Refused::new(StatusCode::NOT_FOUND, sentence));
     }
     Ok(Change { subject, value: None })

@@ -43,6 +43,8 @@ struct Driver {
     ended: CancellationToken,
     collector: Collector,
     held: Vec<Held>,
+    /// Whether nothing is stored yet, so that the positions of a predecessor can still apply.
+    is_new: bool,
 }
 
 /// The refused records of one tenant. They wait in memory, so that those of other tenants can pass.
@@ -123,7 +125,16 @@ impl Driver {
         let sources = holder.and_then(Holder::finish).map_or_else(anew, Ok);
         let collector = sources.and_then(|sources| Collector::new(sources, &positions));
         let collector = collector.map_err(|error| error.to_string())?;
-        Ok(Self { app, runtime: Handle::current(), tasks, ended, collector, held: Vec::new() })
+        app.forwarding.iter().for_each(|forwarding| forwarding.deposits.handle_start(&positions));
+        Ok(Self {
+            app,
+            runtime: Handle::current(),
+            tasks,
+            ended,
+            collector,
+            held: Vec::new(),
+            is_new: positions.is_empty(),
+        })
     }
 
     fn run(mut self, handle: &Collection) {
@@ -141,6 +152,10 @@ impl Driver {
                 return;
             }
             let collected = self.collector.poll(Clock::timestamp());
+            if self.inherit() {
+                is_ending = false;
+                continue;
+            }
             let has_more = collected.has_more;
             if !self.store_all(collected.into_parts().map(Arc::new)) {
                 return;
@@ -158,6 +173,39 @@ impl Driver {
                 thread::sleep(POLL_INTERVAL);
             }
         }
+    }
+
+    /// Lets a new forwarder continue where an earlier installation has stopped. Returns true if the last poll is obsolete.
+    fn inherit(&mut self) -> bool {
+        let (app, is_new) = (self.app.clone(), std::mem::take(&mut self.is_new));
+        let Some(deposits) = app.forwarding.as_ref().map(|forwarding| &forwarding.deposits) else { return false };
+        while is_new && deposits.is_inheriting() && self.is_running() {
+            thread::sleep(POLL_INTERVAL / 5);
+            self.collector.handle_waiting(Clock::timestamp());
+            self.report(None);
+        }
+        let Some(inherited) = deposits.take_inherited() else { return false };
+        if !is_new {
+            warn_of_repeats(&app, "its positions have arrived after collection began");
+            return false;
+        }
+        let (adopted, is_doubted) = self.collector.adopt(Clock::timestamp(), &inherited.shards);
+        match () {
+            () if inherited.shards.is_empty() => warn_of_repeats(&app, "no member in reach has its positions"),
+            () if is_doubted => warn_of_repeats(&app, "some files or the journal may be new ones, and are read whole"),
+            () if inherited.is_partial => warn_of_repeats(&app, "members may lack its last positions"),
+            () => {}
+        }
+        if adopted.positions.is_empty() {
+            return false;
+        }
+        let positions = adopted.positions.iter().cloned().collect();
+        let sources = Sources::new(&app.config.collect, &host(&app.config));
+        let Ok(collector) = sources.and_then(|sources| Collector::new(sources, &positions)) else { return false };
+        info!(positions = positions.len(), "collection continues after an earlier installation of this host");
+        self.store(&Arc::new(adopted));
+        self.collector = collector;
+        true
     }
 
     fn is_running(&self) -> bool {
@@ -186,6 +234,7 @@ impl Driver {
             let error = match self.attempt(collected) {
                 Ok(stored) => {
                     count_rejected(&self.app, collected, &stored.accepted.rejected);
+                    self.on_stored(collected);
                     return true;
                 }
                 Err(error) => error,
@@ -196,6 +245,7 @@ impl Driver {
                 self.app.store.setting(key).is_ok_and(|stored| stored.unwrap_or_default() == *value)
             };
             if collected.positions.iter().all(is_stored) {
+                self.on_stored(collected);
                 return true;
             }
             self.collector.handle_blocked(Clock::timestamp());
@@ -208,6 +258,10 @@ impl Driver {
             thread::sleep(pause);
         }
         false
+    }
+
+    fn on_stored(&self, collected: &Collected) {
+        self.app.forwarding.iter().for_each(|forwarding| forwarding.deposits.handle_stored(&collected.positions));
     }
 
     fn attempt(&mut self, collected: &Arc<Collected>) -> Result<Stored, IntakeError> {
@@ -246,6 +300,12 @@ impl Driver {
         }
         self.app.metrics.collection.update(|status| (status.sources, status.blocked) = (sources, blocked));
     }
+}
+
+fn warn_of_repeats(app: &App, cause: &str) {
+    let warning = format!("lines that an earlier installation of this host has sent may count twice, because {cause}");
+    warn!("{warning}");
+    app.metrics.collection.update(|status| status.repeats = Some(warning));
 }
 
 /// Counts the rejected records of a part.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use logmesh_intake::forwarding::Session;
+use logmesh_intake::forwarding::deposits::Depositor;
 use logmesh_intake::forwarding::sender::{Holdings, Parts, Sender};
 use logmesh_protocol::config::Config as MachineConfig;
 use logmesh_query::Horizon;
@@ -26,6 +27,7 @@ pub(super) fn adapt(config: &Config, machine: &mut MachineConfig) {
 pub(super) fn start(app: &SharedApp, session: Option<Session>, holdings: Holdings) {
     let Some((shared, session)) = app.forwarding.as_ref().map(Arc::clone).zip(session) else { return };
     app.queries.set_horizon(Horizon::OwnHost);
+    app.jobs.spawn("deposit", (Depositor::default(), shared.clone()), |(job, shared)| job.run(shared).boxed());
     let parts = Parts {
         shared,
         mesh: app.mesh.clone(),

@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info, warn};
 
 use super::{forwarders, relay};
-use crate::app::{App, SharedApp};
+use crate::app::{App, SharedApp, deposits};
 
 /// Lets the store write the newest format that all members can read. If the store has older data, waits [`DOWNGRADE_TIME`]
 /// longer, because the previous release cannot open the directory afterwards. A new store, which starts in the present
@@ -217,6 +217,9 @@ impl Requests {
             tokio::spawn(async move {
                 if transfer::is_request(&request.body) {
                     return transfer::answer(&app, request).await;
+                }
+                if deposits::is_request(&request.body) {
+                    return deposits::answer(&app, request).await;
                 }
                 if relay::is_request(&request.body) {
                     return relay::answer(&app, request).await;

@@ -63,6 +63,7 @@ export interface Answers {
   "GET fields": SavedField[];
   "POST forget": Forgotten;
   "POST forward/batches": ForwarderAnswer;
+  "POST forward/deposit": ForwarderAnswer;
   "POST forward/enrol": ForwarderAnswer;
   "POST forward/report": ForwarderAnswer;
   "GET grafana": Translation;
@@ -143,6 +144,7 @@ export type Breakdown = { left_out: number; rows: Share[] };
 export type CalibrationBin = { mean_score: number; positives: QualityEstimate; scores: [number, number] };
 export type Change = "shift" | "missing_field" | "more_missing" | "new_field" | "new_value" | "vanished_value" | "out_of_range" | "changed_type";
 export type Check = "pass" | "fail" | "not_enough_data";
+export type CollectionPositions = { is_final: boolean; shards: Record<string, never>; version: number };
 export type Comparison = Drift | ComparisonReport;
 export type ComparisonPeriod = { end: string; start: string };
 export type ComparisonReport = { baseline: SetSize; baseline_range?: ComparisonPeriod | null; findings: Finding[];
@@ -200,9 +202,9 @@ export type Finding = ({ baseline: number; besides?: number[]; change?: Change |
     value: string } | { kind: "presence" } | { kind: "numbers"; percentile: number; unit: Unit } | { kind: "outside";
     max: number; min: number; unit: Unit } | { kind: "numeric" } | { kind: "unknown" });
 export type Forgotten = { forgotten: string };
-export type ForwarderAnswer = { credential: string | null; later: number[]; reason: string | null;
-    receipt: number | null; refused: number; retry_after_seconds: number; run: string; settled: number;
-    terms: Terms | null };
+export type ForwarderAnswer = { credential: string | null; inherited?: CollectionPositions | null; later: number[];
+    reason: string | null; receipt: number | null; refused: number; retry_after_seconds: number; run: string;
+    settled: number; terms: Terms | null };
 export type Forwarders = { notes: string[]; problems: string[]; states: Record<string, number> };
 export type Forwarding = { host: string; is_outdated: boolean; lost_batches: number; member: string | null;
     problems: string[]; refused_records: number; sent_bytes: number; unconfirmed_batches: number;

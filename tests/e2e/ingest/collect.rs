@@ -1,7 +1,7 @@
 //! `logmesh run --collect` with real writers. The tests print their tables with `--nocapture`.
 
 pub(crate) mod host;
-mod journal;
+pub(crate) mod journal;
 mod kubernetes;
 mod leaving;
 mod load;

@@ -6,5 +6,7 @@ pub(crate) mod harness;
 mod losses;
 mod problems;
 mod roles;
+mod rules;
 mod scope;
 mod sources;
+mod takeover;

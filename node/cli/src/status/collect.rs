@@ -18,6 +18,7 @@ pub(super) fn show(status: &Status) -> String {
         let lines = source.warnings.iter().map(|warning| format!("warning   source {}: {warning}", source.name));
         text.extend(lines.map(|line| printable(&line) + "\n"));
     }
+    text.extend(status.repeats.iter().map(|warning| format!("warning   {}\n", printable(warning))));
     if status.too_old > 0 {
         text.push_str(&format!("skipped   records older than the retention: {}\n", human_count(status.too_old)));
     }

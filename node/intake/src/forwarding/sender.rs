@@ -360,6 +360,7 @@ impl Sender {
 
     fn share_terms(&self) {
         let shared = &self.parts.shared;
+        shared.deposits.follow(&self.session);
         if let Some(terms) = self.session.terms().filter(|terms| shared.terms.borrow().as_ref() != Some(*terms)) {
             shared.set_terms(terms);
         }

@@ -100,11 +100,21 @@ impl Effects {
         self.rules.iter().filter(|applied| applied.has_matched).map(|applied| &*applied.rule)
     }
 
+    /// Returns the rules that have dropped or changed records, with the numbers of these.
+    pub(super) fn counts(&self) -> impl Iterator<Item = (&Rule, u64)> {
+        self.rules.iter().filter(|applied| applied.records > 0).map(|applied| (&*applied.rule, applied.records))
+    }
+
+    /// Adds the effect of each rule to its metric.
+    pub(super) fn count_rules(&self, metrics: &Metrics) {
+        for Applied { rule, records, .. } in &self.rules {
+            metrics.limits.on_rule(&rule.name, rule.definition.action.name(), *records);
+        }
+    }
+
     /// Counts the changes, and returns the warnings for the sender.
     pub(super) fn report(self, tenant: &Tenant, metrics: &Metrics) -> Vec<String> {
-        for Applied { rule, records, .. } in self.rules {
-            metrics.limits.on_rule(&rule.name, rule.definition.action.name(), records);
-        }
+        self.count_rules(metrics);
         let warn = |(label, (limit, records)): (String, _)| tenant.on_moved(limit, &label, records);
         let mut warnings: Vec<String> = self.moved.into_iter().map(warn).collect();
         warnings.truncate(WARNINGS_MAX);
@@ -117,6 +127,16 @@ impl Rules {
     pub(super) fn new(mut policies: Vec<watch::Receiver<Arc<PolicyTable>>>) -> Self {
         policies.iter_mut().for_each(watch::Receiver::mark_changed);
         Self(Mutex::new(Compiled { policies, rules: Arc::default(), drops: RecentDrops::new() }))
+    }
+
+    /// Returns the effects that a forwarder has reported. The records that have passed are counted when they arrive.
+    pub(super) fn reported(&self, tenant: Option<&str>, records: &BTreeMap<String, u64>) -> Effects {
+        let applied = |rule: &Arc<Rule>| {
+            let is_foreign = rule.definition.tenant.as_deref().is_some_and(|own| Some(own) != tenant);
+            let records = records.get(&rule.id).filter(|_| !is_foreign)?;
+            Some(Applied { rule: rule.clone(), records: REPORTED_MAX.min(*records), has_matched: true })
+        };
+        Effects { rules: self.current().iter().filter_map(applied).collect(), ..Effects::default() }
     }
 
     /// Counts the records that rules have dropped from a stored delivery, and returns their number.
@@ -228,5 +248,7 @@ impl Edit for Moves {
 
 /// Maximum ratio of a valid body to its records. Further bytes are padding, and count against the rate. A guess.
 const OVERHEAD_MAX: usize = 32;
+/// Maximum records of a rule in one deposit of a forwarder, so that no counter overflows.
+const REPORTED_MAX: u64 = 1 << 32;
 /// Maximum warnings in a response. Proxies limit the size of headers.
 const WARNINGS_MAX: usize = 3;

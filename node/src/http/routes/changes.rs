@@ -344,6 +344,10 @@ fn members() -> Vec<Route> {
             .about("Takes the report of a forwarder.")
             .gives(answer)
             .takes(BINARY),
+        post(FORWARDER, logmesh_api::deposits::PATH, http::forwarders::deposits::take, "deposit")
+            .about("Takes the counts of a forwarder's rules, and the positions of its collection.")
+            .gives(answer)
+            .takes(BINARY),
         post(FORWARDER, forwarding::BATCHES_PATH, http::forwarders::batches, "forward_batches")
             .about("Stores the batches of a forwarder.")
             .gives(answer)

@@ -78,7 +78,7 @@ scrape_configs:
     assert_eq!(Vec::from_iter(find_all(&node.client(), r#"{job="system"}"#).lines.into_keys()), ["1", "three"]);
 }
 
-fn start_journald() -> Option<(Host, Process)> {
+pub(crate) fn start_journald() -> Option<(Host, Process)> {
     let host = Host::with_tools(&["journalctl", "setpriv"])?;
     host.append("etc/machine-id", "0123456789abcdef0123456789abcdef\n");
     let settings = "[Journal]\nStorage=volatile\nReadKMsg=no\nAudit=\nRuntimeKeepFree=1M\nRuntimeMaxFileSize=1M\n";
@@ -92,7 +92,7 @@ fn enter(journald: &Process) -> String {
 }
 
 /// Writes entries, and waits until the journal has them.
-fn write(host: &Host, journald: &Process, app: &str, count: u32) {
+pub(crate) fn write(host: &Host, journald: &Process, app: &str, count: u32) {
     host.run(&format!("seq {count} | {} systemd-cat -t {app}", enter(journald)));
     let has_all = format!("[ $(journalctl -q --root=. -t {app} | wc -l) = {count} ]");
     host.run(&format!("timeout 60 sh -c 'until {has_all}; do sleep 0.1; done'"));

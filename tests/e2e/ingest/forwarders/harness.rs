@@ -44,7 +44,7 @@ pub(crate) fn forwarder_plan(mesh: &Mesh, name: &str, key: &str) -> NodePlan {
 }
 
 /// Makes a node collect one file, and nothing else.
-pub(super) fn collecting(mut plan: NodePlan, file: &Path) -> NodePlan {
+pub(crate) fn collecting(mut plan: NodePlan, file: &Path) -> NodePlan {
     plan.arguments.push("--collect".to_owned());
     plan.set("LOGMESH_COLLECT_PATHS", &file.to_string_lossy()).set("LOGMESH_COLLECT_SOURCES", "none")
 }

@@ -5,9 +5,12 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::harness::{
-    ApiServer, Condition, LONG_TIMEOUT, Mesh, NodePlan, Protocol, Weight, eventually, records, run_logmesh,
+    ApiServer, Condition, LONG_TIMEOUT, Mesh, NodePlan, Protocol, Weight, count, eventually, records, run_logmesh,
 };
-use crate::ingest::forwarders::harness::{accepting, assert_arrive_once, start_forwarder, url_of, wait_problem};
+use crate::ingest::collect::host::{Host, wait_count};
+use crate::ingest::forwarders::harness::{
+    accepting, assert_arrive_once, collecting, start_forwarder, url_of, wait_problem,
+};
 
 #[test]
 fn only_the_pods_of_one_account_enrol_and_only_under_the_names_of_their_hosts() {
@@ -100,6 +103,20 @@ fn wait_hosts(mesh: &Mesh, expected: &str) {
 }
 
 /// Starts members that accept the account `logmesh/forwarder`. `forgets` also gives each namespace a tenant.
+#[test]
+fn a_pod_with_an_emptied_directory_repeats_no_line() {
+    let (_turn, api) = (Weight::Light.turn(), ApiServer::start());
+    let (mesh, host) = (members(&api, 1, "true"), Host::new());
+    for lines in [1, 2] {
+        host.append("a.log", "no time\n");
+        let mut forwarder = start_forwarder(collecting(pod(&api, &mesh, "n1", "1"), host.path("a.log").as_ref()));
+        wait_count(&forwarder, r#"{job="files"}"#, 1);
+        assert!(forwarder.terminate().success());
+        assert_eq!(count(&mesh.client(0), r#"{job="files"}"#), lines);
+        fs::remove_dir_all(&forwarder.plan.data).unwrap();
+    }
+}
+
 fn members(api: &ApiServer, count: usize, forgets: &str) -> Mesh {
     let settings = [
         ("LOGMESH_KUBERNETES_FORWARDER_ACCOUNT", "logmesh/forwarder"),
