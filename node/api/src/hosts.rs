@@ -181,6 +181,8 @@ pub struct Resending {
 
 /// The kind of the problems of collection.
 pub const COLLECTION: &str = "collection";
+/// The kind under which a forwarder reports lines that may count twice. Members show it as a note, because it has no remedy.
+pub const REPEATS: &str = "repeats";
 /// The problem of a restored mesh until an operator has decided.
 pub const RESTORED: &str = "the mesh was restored, and lacks what forwarders sent after the backup. Repeat the later \
     erasures and revocations, and then run `logmesh hosts resend`";

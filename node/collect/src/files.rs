@@ -242,13 +242,15 @@ impl Files {
             if status.files == Some(0) && status.problem.is_none() {
                 let advice = "check the paths, the exclusions, and whether an earlier job has these files";
                 status.problem = Some(format!("it has never found a file at {paths}; {advice}"));
-                status.has_found_nothing = true;
+                status.reads_all = true;
             }
         }
         statuses.into_iter().zip(&self.jobs).filter_map(|(mut status, job)| {
             let is_used = status.files > Some(0) || status.records > 0 || status.gaps > 0;
             let pods = self.pods.as_ref().filter(|_| is_used && job.format == Format::Cri);
-            status.problem = status.problem.or_else(|| pods?.problem());
+            if let Some(problem) = pods.filter(|_| status.problem.is_none()).and_then(|pods| pods.problem()) {
+                (status.problem, status.reads_all) = (Some(problem), true);
+            }
             (is_used || !job.is_built_in || status.problem.is_some()).then_some(status)
         })
     }

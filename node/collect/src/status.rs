@@ -56,8 +56,8 @@ pub struct SourceStatus {
     pub unread_times: u64,
     /// The reason why a part of the source cannot be read now.
     pub problem: Option<String>,
-    /// Whether `problem` says that a configured job has never found a file.
-    pub has_found_nothing: bool,
+    /// Set with a `problem` that leaves no line unread: the job has no file, or the labels of pods are unknown.
+    pub reads_all: bool,
     /// The reasons why records may have been misread. They were stored nevertheless.
     pub warnings: Vec<Warning>,
 }

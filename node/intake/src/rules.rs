@@ -419,7 +419,7 @@ impl<'a> Filter<'a> {
 }
 
 /// Tells whether only members may see the rule with this name.
-pub(crate) fn is_secret(name: &str) -> bool {
+pub fn is_secret(name: &str) -> bool {
     name.get(..SECRET_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(SECRET_PREFIX))
 }
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use logmesh_api::explain::Explanation;
-use logmesh_protocol::query::{Completeness, Doubt};
+use logmesh_logql::Plan;
+use logmesh_protocol::query::{Arrival, Completeness, Doubt, Forwarded};
 use logmesh_runtime::config::Config;
 use logmesh_runtime::limits::{Limit, Limiter};
 use logmesh_runtime::mesh::Join;
@@ -109,6 +110,13 @@ impl QueryService {
     /// Sets what answers say about forwarders.
     pub fn set_horizon(&self, horizon: Horizon) {
         *self.horizon.lock() = Arc::new(horizon);
+    }
+
+    /// Returns the forwarders that are late for a query now, if there are any.
+    pub fn late_forwarders(&self, scope: &Scope, plan: &Plan) -> Option<Forwarded> {
+        let horizon = self.horizon.lock().clone();
+        let said = horizon.judge(scope, &Work::Part(plan.part()?.clone())).ok()?;
+        said.forwarded.filter(|forwarded| forwarded.arrival == Arrival::Late)
     }
 
     /// Fails while the node looks for the other nodes.

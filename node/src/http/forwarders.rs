@@ -197,7 +197,7 @@ async fn take_key(app: &App, parts: &Parts, key: &Key, claims: &Claims) -> Resul
     let keys = app.forwarders.keys(&app.policies);
     let Some(present) = keys.by_id.get(&claims.key) else { return Err(unauthorized(app, parts, BAD_KEY)) };
     // A host whose answer was lost may ask again.
-    let is_known = present.used_by.as_ref() == Some(&claims.id) || app.forwarders.roster.lock().has(&claims.id);
+    let is_known = present.used_by.as_ref() == Some(&claims.id) || app.forwarders.roster.lock().table.has(&claims.id);
     let sentence = match keys.closed(present, claims.issued).filter(|_| !is_known) {
         Some("used") => "this enrolment key works once, and another host has used it; ask for a new one",
         Some("expired") => "this enrolment key has expired; ask for a new one",

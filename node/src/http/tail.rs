@@ -291,7 +291,12 @@ impl Session<'_> {
             archive,
             names: self.last_query.0.names.clone().into_iter().chain(not_followed.names).collect(),
             notices: not_followed.notices,
-            ..Completeness::default()
+            forwarded: self
+                .request
+                .caller
+                .scope()
+                .ok()
+                .and_then(|scope| self.app.queries.late_forwarders(&scope, &self.plan)),
         });
     }
 

@@ -44,6 +44,11 @@ impl Roster {
         self.entries.get(id).map(|entry| &entry.row)
     }
 
+    /// Tells whether a forwarder is known, and not forgotten.
+    pub fn has(&self, id: &str) -> bool {
+        self.entries.get(id).is_some_and(|entry| !entry.is_forgotten)
+    }
+
     /// Tells whether the mesh has [`FORWARDERS_MAX`] forwarders.
     pub fn is_full(&self) -> bool {
         self.entries.len() >= FORWARDERS_MAX + self.forgotten

@@ -209,6 +209,7 @@ impl Row {
         self.volume = [self.volume, other.volume].into_iter().filter(|it| it.0 <= tomorrow).max().unwrap_or_default();
         self.refused_records = self.refused_records.max(other.refused_records);
         self.since = self.since.min(other.since);
+        self.replaces = self.replaces.take().or(other.replaces.take());
         self.findings.merge(other.findings);
         self.compare_stores(&other);
         is_later || before != (self.volume, self.refused_records, self.findings)

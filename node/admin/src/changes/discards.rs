@@ -40,7 +40,7 @@ pub fn discards(table: &PolicyTable) -> Vec<Discard> {
 fn discard(name: &str, text: &str, period: TimeRange) -> Option<Discard> {
     let definition = serde_json::from_str::<Definition>(text).ok().filter(|it| it.action.drops())?;
     // A warning would confirm a guess at the text of a secret rule.
-    let conditions = conditions(&definition).filter(|_| !name.to_ascii_lowercase().starts_with("secret"));
+    let conditions = conditions(&definition).filter(|_| !logmesh_intake::rules::is_secret(name));
     Some(Discard { tenant: definition.tenant, conditions, samples: definition.action == Action::Sample, period })
 }
 

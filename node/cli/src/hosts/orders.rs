@@ -58,12 +58,10 @@ impl Discard {
 impl Resend {
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let (client, skip) = (self.target.client(ANSWER_TIMEOUT)?, self.skip.to_string());
-        let since = self.since.map(|time| format!("{}s", time.as_secs())).unwrap_or_default();
-        let send = |is_dry_run| {
-            client
-                .post(RESEND_PATH, &[("since", &since), ("skip", &skip), ("dry_run", is_dry_run)], &[], b"")?
-                .accepted(&client)
-        };
+        let since = self.since.map(|time| format!("{}s", time.as_secs()));
+        let choice = since.as_deref().map_or(("skip", skip.as_str()), |since| ("since", since));
+        let send =
+            |is_dry_run| client.post(RESEND_PATH, &[choice, ("dry_run", is_dry_run)], &[], b"")?.accepted(&client);
         let Resending { since: Some(time) } = send("true")?.json(&client)? else {
             return Err(Failure::NotDone(
                 "no restore waits for this decision; --since asks for records anyway".to_owned(),

@@ -110,7 +110,7 @@ impl Forwarders {
         drop(tidied);
         let expired = store.settings(HOSTS_PREFIX).unwrap_or_default().into_iter().filter(|(_, bytes)| {
             let Kept { owner, time, .. } = serde_json::from_slice(bytes).unwrap_or_default();
-            time.saturating_add(if self.roster.lock().has(&owner) { LIFETIME } else { FORGOTTEN_KEPT_FOR })
+            time.saturating_add(if self.roster.lock().table.has(&owner) { LIFETIME } else { FORGOTTEN_KEPT_FOR })
                 < Clock::timestamp()
         });
         let keys = expired.take(TIDIED_MAX).flat_map(|(key, _)| {

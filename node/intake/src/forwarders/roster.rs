@@ -45,11 +45,6 @@ impl Roster {
         self.table.rows().filter(|row| !row.is_replaced)
     }
 
-    /// Tells whether a forwarder with this id is known.
-    pub fn has(&self, id: &str) -> bool {
-        self.table.row(id).is_some()
-    }
-
     /// Returns the number of hosts of a key.
     pub fn hosts_of(&self, key: &str) -> u64 {
         self.usage.get(key).map_or(0, |(hosts, _)| *hosts)
@@ -129,7 +124,7 @@ impl Roster {
         if let Some(sentence) = self.exhausted(&identity.key, &identity.claims.id, now) {
             return limited(sentence, DAILY_RETRY);
         }
-        if !self.has(&identity.claims.id) {
+        if !self.table.has(&identity.claims.id) {
             return limited(format!("the mesh has reached its limit of {FORWARDERS_MAX} forwarders"), DAILY_RETRY);
         }
         let entry = self.turns.entry(identity.claims.id.clone()).or_default();
@@ -302,8 +297,8 @@ mod tests {
             );
         }
         roster.tidy(&keys(&[&key]), at(741), at(741));
-        assert_eq!((roster.rows().count(), roster.has("1")), (0, true));
+        assert_eq!((roster.rows().count(), roster.table.row("1").is_some()), (0, true));
         roster.tidy(&keys(&[&key]), Timestamp::MAX, Timestamp::MAX);
-        assert!(!roster.has("1"));
+        assert!(roster.table.row("1").is_none());
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use logmesh_access::Grant;
-use logmesh_api::hosts::{self, Host, HostState, RESTORED, Role};
+use logmesh_api::hosts::{self, Host, HostState, REPEATS, RESTORED, Role};
 use logmesh_api::problems::to_the_second;
 use logmesh_api::wording::{human_count, human_duration};
 use logmesh_intake::forwarders::key::{Identity, Key};
@@ -118,6 +118,7 @@ fn describe(row: &Row, key: &Key, watch: &Watch, shows_all: bool) -> Host {
     let counted = |count: u64, what: &str| (count > 0 && shows_all).then(|| format!("{} {what}", human_count(count)));
     let notes = [
         replaced.map(|old| format!("it took over this name from the forwarder {old}, {} ago", human_duration(age))),
+        row.problems.get(REPEATS).filter(|_| shows_all).cloned(),
         counted(row.refused_records, "of its records were refused, and its release has not kept them"),
         counted(row.lost_batches, "of its batches were lost before it could send them"),
     ];
@@ -176,7 +177,7 @@ fn problems(row: &Row, watch: &Watch) -> BTreeMap<String, String> {
     });
     let name = row.host.contains(CLASH_MARK).then(|| ("name", clash(CLASH, row)));
     let found = lacks.chain(clock).chain(name).map(|(kind, text)| (kind.to_owned(), text));
-    row.problems.clone().into_iter().chain(found).collect()
+    row.problems.clone().into_iter().filter(|(kind, _)| kind != REPEATS).chain(found).collect()
 }
 
 fn clash(sentence: &str, Row { id, .. }: &Row) -> String {

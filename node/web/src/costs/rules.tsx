@@ -178,7 +178,7 @@ export function Rules(): VNode | null {
             <span class={`when${effect.idle_days ? " lacking" : ""}`}>
               {effect.idle_days
                 ? `has matched nothing for ${effect.idle_days} days`
-                : `${plural(effect.records, "line")} dropped by this node since its start`}
+                : `${plural(effect.records, "line")} dropped by this node and its forwarders since its start`}
             </span>
             <button type="button" class="btn" aria-label={`Remove ${name}`} onClick={() => remove(name)}>
               Remove

@@ -16,7 +16,7 @@ fn a_job_that_has_never_found_a_file_and_a_damaged_file_are_problems() {
     let mesh = members(1);
     let (file, rotated) = (mesh.directory().join("shop.log"), mesh.directory().join("shop.log.1.gz"));
     let mut web = start_forwarder(collecting(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))), &file));
-    wait_source(&web, "it has found nothing", |source| source["has_found_nothing"] == true);
+    wait_source(&web, "it has found nothing", |source| source["reads_all"] == true);
     let said = web.client().run_expecting(1, &["status", "--check"]);
     assert!(said.contains(&format!("source files: it has never found a file at {}", file.display())), "{said}");
 
@@ -24,7 +24,7 @@ fn a_job_that_has_never_found_a_file_and_a_damaged_file_are_problems() {
     encoder.write_all("a line\n".repeat(400).as_bytes()).unwrap();
     fs::write(&rotated, &encoder.finish().unwrap()[..2000]).unwrap();
     File::open(&rotated).unwrap().set_modified(SystemTime::now() - Duration::from_secs(600)).unwrap();
-    let is_damaged = |it: &Value| it["problem"].to_string().contains("log.1.gz") && it["has_found_nothing"] == false;
+    let is_damaged = |it: &Value| it["problem"].to_string().contains("log.1.gz") && it["reads_all"] == false;
     wait_source(&web, "the damage is shown", is_damaged);
     assert!(web.terminate().success());
     web.restart();

@@ -119,7 +119,9 @@ impl Connection {
         }
         let mut response = request.call()?;
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok()).map(str::trim);
-        let (complete, retry_after) = (header("logmesh-complete").map(|word| word == "true"), header("retry-after"));
+        let is_late = header("logmesh-forwarders") == Some("late");
+        let (complete, retry_after) =
+            (header("logmesh-complete").map(|word| word == "true" && !is_late), header("retry-after"));
         let (status, retry_after) = (response.status(), retry_after.and_then(parse_retry_after));
         let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec()?;
         Ok(Answer { status, copies: None, records: None, complete, retry_after, body })

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use logmesh_api::hosts::{self, COLLECTION};
+use logmesh_api::hosts::{self, COLLECTION, REPEATS};
 use logmesh_api::problems::{self, to_the_second};
 use logmesh_protocol::forwarding::{Batches, Report, Sent, fit_problems};
 use logmesh_protocol::time::{self, Now};
@@ -76,6 +76,7 @@ impl Sender {
         let own = [
             (COLLECTION, Vec::from_iter(collection.iter().flat_map(problems::collection))),
             ("delivery", delivery.collect()),
+            (REPEATS, Vec::from_iter(collection.as_ref().and_then(|status| status.repeats.clone()))),
             ("refused", Vec::from_iter(refused)),
         ];
         let mut problems = shared.troubles.lock().clone();
@@ -111,7 +112,7 @@ impl Sender {
 
 /// Tells whether the host has lines that cannot be read.
 fn has_unread(status: &logmesh_collect::Status) -> bool {
-    status.sources.iter().any(|source| source.problem.is_some())
+    status.sources.iter().any(|source| source.problem.is_some() && !source.reads_all)
 }
 
 fn without(mut batches: Batches, others: &Batches) -> Batches {
