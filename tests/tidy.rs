@@ -306,7 +306,7 @@ const CRATES: Uses = &[
     ("node/export", &["base"]),
     ("node/gossip", &["base"]),
     ("node/net", &["base"]),
-    ("node/api", &["analysis", "base", "collect", "experiment", "logql"]),
+    ("node/api", &["analysis", "base", "collect", "experiment", "logql", "protocol"]),
     (
         "node/runtime",
         &["bucket", "collect", "gossip", "ingest", "kubernetes", "logql", "protocol", "store", "template"],

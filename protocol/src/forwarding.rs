@@ -14,7 +14,7 @@ mod row;
 
 pub use self::checkpoint::{Batches, Checkpoint};
 pub use self::lineage::Lineage;
-pub use self::message::{Claim, Details, Fate, Refusal, Reply, Report, Resend, fit_problems};
+pub use self::message::{Details, Fate, Inquiry, Refusal, Reply, Report, Resend, fit_problems};
 pub use self::outbox::{Amount, Holdings, LOST_KEY, Outbox, SETTINGS_PREFIX, Sent};
 pub use self::receipts::Receipts;
 pub use self::roster::{FORWARDERS_MAX, Roster};

@@ -189,7 +189,7 @@ impl Forwarders {
             self.doubt(&pending.request);
         }
         self.members.clear();
-        self.resend = Some(Resend { since, at: self.now, is_agreed: false });
+        self.resend = Some(Resend::new(since, self.now, None));
     }
 
     /// Tells whether a packet between two places of the network arrives.

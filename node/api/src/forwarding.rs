@@ -90,6 +90,13 @@ pub struct Contact {
     pub certificate: Option<String>,
 }
 
+impl Terms {
+    /// Returns the last word of the digest, which identifies the policies and is equal on all members.
+    pub fn policies(&self) -> &str {
+        self.digest.rsplit(' ').next().unwrap_or_default()
+    }
+}
+
 impl Answer {
     /// Takes out the part that concerns batches.
     pub fn take_reply(&mut self) -> Reply {

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread::available_parallelism;
 
 use logmesh_api::forwarding::Contact;
-use logmesh_protocol::forwarding::{Claim, Fate, Receipts};
+use logmesh_protocol::forwarding::{Fate, Inquiry, Receipts};
 use logmesh_protocol::id::NodeId;
 use logmesh_runtime::config::Config;
 use logmesh_runtime::mesh::Mesh;
@@ -93,12 +93,12 @@ impl Forwarders {
         _ = saved.await;
     }
 
-    /// Returns the latest receipt of this run whose records are on a second member, and the fates of `claims`.
-    pub async fn judge(&self, mesh: &Mesh, claims: Vec<Claim>) -> (u64, Vec<Fate>) {
+    /// Returns the latest receipt of this run whose records are on a second member, and the fates of `inquiries`.
+    pub async fn judge(&self, mesh: &Mesh, inquiries: Vec<Inquiry>) -> (u64, Vec<Fate>) {
         let receipts = self.receipts.clone();
         let judged = mesh.ask(move |replica, now| {
             let mut receipts = receipts.lock();
-            (receipts.settle(replica), receipts.judge(replica, now.instant, &claims))
+            (receipts.settle(replica), receipts.judge(replica, now.instant, &inquiries))
         });
         judged.await.unwrap_or_default()
     }

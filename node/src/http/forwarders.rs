@@ -219,7 +219,7 @@ fn apply(app: &App, identity: &Identity, report: &Report, began: Timestamp) {
 async fn answer(app: &App, identity: &Identity, report: &Report, receipt: Option<u64>) -> Answer {
     let (forwarders, keys) = (&app.forwarders, app.forwarders.keys(&app.policies));
     let (settled, fates) = match report.has_receipts || receipt.is_some() {
-        true => forwarders.judge(&app.mesh, report.claims.clone()).await,
+        true => forwarders.judge(&app.mesh, report.inquiries.clone()).await,
         false => Default::default(),
     };
     if receipt > Some(settled) {

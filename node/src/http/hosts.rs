@@ -65,8 +65,9 @@ pub(super) async fn discard(State(app): State<SharedApp>, caller: Caller, uri: U
     let found = find(&app, &caller, params.required("host")?);
     let host = only(found, |host| &host.id, "forwarder", "`logmesh hosts` lists them")?;
     if !params.flag("dry_run")? {
-        app.forwarders.roster.lock().table.discard(&host.id);
-        app.publish_lateness(&app.forwarders.keys(&app.policies));
+        let keys = app.forwarders.keys(&app.policies);
+        app.forwarders.roster.lock().table.discard(&host.id, keys.resend);
+        app.publish_lateness(&keys);
     }
     Ok(Json(host))
 }
@@ -75,17 +76,15 @@ pub(super) async fn discard(State(app): State<SharedApp>, caller: Caller, uri: U
 pub(super) async fn resend(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Resending>, Refused> {
     let params = Params::read_known(&uri, &["since", "skip", "backup", "dry_run"])?;
     let (keys, at, skips) = (app.forwarders.keys(&app.policies), Clock::timestamp(), params.flag("skip")?);
-    let open = keys.resend.filter(|order| !order.is_agreed);
-    let earliest = |since| open.map_or(since, |order| order.since.min(since));
     let order = match (params.timestamp("backup")?, params.duration("since")?) {
         (Some(backup), _) => {
             // Backups have no roster, so a mesh that knew a forwarder back then has not lost its stores.
             let has_survived = app.forwarders.roster.lock().table.all().any(|row| row.since < backup);
-            (!keys.by_id.is_empty() && !has_survived).then(|| Resend { since: earliest(backup), at, is_agreed: false })
+            (!keys.by_id.is_empty() && !has_survived).then(|| Resend::new(backup, at, keys.resend))
         }
-        (None, Some(time)) => Some(Resend { since: earliest(at.saturating_sub(time)), at, is_agreed: true }),
+        (None, Some(time)) => Some(Resend::new(at.saturating_sub(time), at, keys.resend).agreed()),
         (None, None) if skips => keys.resend,
-        (None, None) => open.map(|order| Resend { is_agreed: true, ..order }),
+        (None, None) => keys.resend.filter(|order| !order.is_agreed).map(Resend::agreed),
     };
     let is_dry_run = params.flag("dry_run")?;
     match order.filter(|_| !is_dry_run) {

@@ -41,7 +41,7 @@ pub struct Report {
     /// Whether it has receipts that are not settled.
     pub has_receipts: bool,
     /// The runs that have issued them.
-    pub claims: Vec<Claim>,
+    pub inquiries: Vec<Inquiry>,
     /// Whether it may still send batches whose answer it has missed.
     pub may_repeat: bool,
     /// The [`Resend::at`] of the latest order that it has taken.
@@ -56,7 +56,7 @@ pub struct Report {
 
 /// Asks for the fate of the receipts of one run of a member.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Claim {
+pub struct Inquiry {
     /// The member.
     pub member: NodeId,
     /// The run.
@@ -96,7 +96,7 @@ pub struct Details {
     pub records: u64,
     /// The batches with refused records, by their indexes.
     pub refusals: BTreeMap<u32, Refusal>,
-    /// The answers to the claims. A claim without one is on a member that is away.
+    /// The answers to the inquiries. An inquiry gets none if its member is away.
     pub fates: Vec<Fate>,
     /// Changes when an operator gives up the refused and lost records of this forwarder.
     pub discarded: Option<Timestamp>,
@@ -134,9 +134,25 @@ pub struct Resend {
     pub at: Timestamp,
     /// Whether an operator has agreed. The records can include some that were erased meanwhile.
     pub is_agreed: bool,
+    /// The `at` of the order before, and the `since` for a forwarder that has missed it.
+    pub(super) earlier: Option<(Timestamp, Timestamp)>,
 }
 
 impl Resend {
+    /// Returns an order that includes the one `before`, and waits for an operator.
+    pub fn new(since: Timestamp, at: Timestamp, before: Option<Self>) -> Self {
+        if let Some(open) = before.filter(|it| !it.is_agreed) {
+            return Self { since: since.min(open.since), at, ..open };
+        }
+        let earlier = before.map(|it| (it.at, it.earlier.map_or(it.since, |(_, since)| since.min(it.since))));
+        Self { since, at, is_agreed: false, earlier }
+    }
+
+    /// Returns this order with the agreement of an operator.
+    pub fn agreed(self) -> Self {
+        Self { is_agreed: true, ..self }
+    }
+
     /// Returns the end of the time that the lost records can have.
     pub fn until(&self) -> Timestamp {
         self.at.saturating_add(DATED_AHEAD)

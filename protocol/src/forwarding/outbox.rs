@@ -11,8 +11,8 @@ use std::time::Duration;
 use self::saved::{Common, Marks};
 pub use self::saved::{LOST_KEY, SETTINGS_PREFIX};
 use super::checkpoint::{Batches, Checkpoint};
-use super::message::{Claim, Report};
-use super::receipts::CLAIMS_MAX;
+use super::message::{Inquiry, Report};
+use super::receipts::INQUIRIES_MAX;
 use super::row::hull;
 use crate::segment::SegmentId;
 use crate::seq_set::SeqSet;
@@ -33,6 +33,8 @@ pub struct Outbox {
     started: Instant,
     is_start_saved: bool,
     may_repeat: bool,
+    /// Whether the last member runs release 0.2.0, which does not say which records it refuses.
+    is_member_older: bool,
     /// A moment is kept in both clocks, because the wall clock can jump either way.
     checkpoint: Checkpoint<Option<(Instant, Timestamp)>>,
     caught_up: Option<(Instant, Timestamp)>,
@@ -124,6 +126,10 @@ impl Outbox {
                 due = due.difference(kind);
             }
             new.push((*id, due));
+        }
+        // Otherwise, the other batches would count as refused too.
+        if let Some(alone) = refused.iter().find(|(_, seqs)| self.is_member_older && !seqs.is_empty()) {
+            return vec![alone.clone()];
         }
         new.into_iter().rev().chain(backlog).chain(refused).chain(resent).filter(|(_, seqs)| !seqs.is_empty()).collect()
     }
@@ -226,25 +232,25 @@ impl Outbox {
         Report {
             // Otherwise, the next start could look like a copy of this one.
             lineage: self.is_start_saved.then_some(lineage),
-            claims: self.claims(now.instant),
+            inquiries: self.inquiries(now.instant),
             may_repeat: self.may_repeat,
             first_resent: sent.iter().position(is_resent),
             ..self.state(now)
         }
     }
 
-    fn claims(&self, now: Instant) -> Vec<Claim> {
-        let mut claims = Vec::<Claim>::new();
+    fn inquiries(&self, now: Instant) -> Vec<Inquiry> {
+        let mut inquiries = Vec::<Inquiry>::new();
         for receipt in self.common.receipts.iter().rev() {
             let (run, records) = (receipt.run.clone(), receipt.records);
             let age_millis = now.since(receipt.received).as_millis() as u64;
-            match claims.iter_mut().find(|claim| claim.run == run) {
-                Some(claim) => claim.records = claim.records.saturating_add(records),
-                None => claims.extend(receipt.member.map(|member| Claim { member, run, records, age_millis })),
+            match inquiries.iter_mut().find(|inquiry| inquiry.run == run) {
+                Some(inquiry) => inquiry.records = inquiry.records.saturating_add(records),
+                None => inquiries.extend(receipt.member.map(|member| Inquiry { member, run, records, age_millis })),
             }
         }
-        claims.truncate(CLAIMS_MAX);
-        claims
+        inquiries.truncate(INQUIRIES_MAX);
+        inquiries
     }
 
     fn lose(&mut self, id: SegmentId, batches: u64) {

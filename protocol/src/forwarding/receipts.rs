@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::checkpoint::Checkpoint;
-use super::message::{Claim, Fate};
+use super::message::{Fate, Inquiry};
 use crate::id::NodeId;
 use crate::replica::Replica;
 use crate::time::Instant;
@@ -63,29 +63,29 @@ impl Receipts {
         self.others.insert(member, (asked, list));
     }
 
-    /// Answers the claims of a report. Leaves out those that must wait for a member that is away.
-    pub fn judge(&mut self, replica: &Replica, now: Instant, claims: &[Claim]) -> Vec<Fate> {
-        claims.iter().take(CLAIMS_MAX).filter_map(|claim| self.fate(replica, now, claim)).collect()
+    /// Answers the inquiries of a report. Leaves out those that must wait for a member that is away.
+    pub fn judge(&mut self, replica: &Replica, now: Instant, inquiries: &[Inquiry]) -> Vec<Fate> {
+        inquiries.iter().take(INQUIRIES_MAX).filter_map(|inquiry| self.fate(replica, now, inquiry)).collect()
     }
 
-    fn fate(&mut self, replica: &Replica, now: Instant, claim: &Claim) -> Option<Fate> {
+    fn fate(&mut self, replica: &Replica, now: Instant, inquiry: &Inquiry) -> Option<Fate> {
         let find = |list: &[Fate]| {
-            let found = list.iter().find(|fate| fate.run == claim.run).cloned();
-            found.unwrap_or_else(|| Fate { run: claim.run.clone(), ..Fate::default() })
+            let found = list.iter().find(|fate| fate.run == inquiry.run).cloned();
+            found.unwrap_or_else(|| Fate { run: inquiry.run.clone(), ..Fate::default() })
         };
-        if claim.member == replica.id() {
+        if inquiry.member == replica.id() {
             return Some(find(&self.list()));
         }
-        let heard = self.others.get(&claim.member);
+        let heard = self.others.get(&inquiry.member);
         let fate = find(heard.map_or(&[], |(_, list)| list));
-        let is_current = heard.is_some_and(|(at, _)| now.since(*at) < Duration::from_millis(claim.age_millis));
-        if !replica.members_table().is_member(claim.member) || (is_current && fate.settled == fate.valid) {
+        let is_current = heard.is_some_and(|(at, _)| now.since(*at) < Duration::from_millis(inquiry.age_millis));
+        if !replica.members_table().is_member(inquiry.member) || (is_current && fate.settled == fate.valid) {
             return Some(Fate { valid: fate.settled, ..fate });
         }
-        if replica.is_live(claim.member) {
+        if replica.is_live(inquiry.member) {
             return Some(Fate { valid: if is_current { fate.valid } else { u64::MAX }, ..fate });
         }
-        self.may_repeat(now, claim.records).then_some(Fate { valid: fate.settled, ..fate })
+        self.may_repeat(now, inquiry.records).then_some(Fate { valid: fate.settled, ..fate })
     }
 
     /// Counts records that a member which is away has already, unless they are too many.
@@ -99,8 +99,8 @@ impl Receipts {
     }
 }
 
-/// Maximum claims of a report. Further ones follow when these have ended.
-pub(super) const CLAIMS_MAX: usize = 3;
+/// Maximum inquiries of a report. Further ones follow when these have ended.
+pub(super) const INQUIRIES_MAX: usize = 3;
 /// Maximum earlier runs whose receipts stay valid.
 const RUNS_MAX: usize = 16;
 /// Maximum records that a member asks for again in [`REPEATS_PERIOD`]. A query subtracts ten times as many.

@@ -87,9 +87,9 @@ impl Roster {
     }
 
     /// Gives up the records of a forwarder that are refused or lost so far, and those of its copies.
-    pub fn discard(&mut self, id: &str) {
+    pub fn discard(&mut self, id: &str, resend: Option<Resend>) {
         if let Some(mut row) = self.row(id).cloned() {
-            row.discard();
+            row.discard(resend);
             self.merge(row);
         }
     }

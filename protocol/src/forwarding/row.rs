@@ -75,6 +75,8 @@ pub(super) struct Findings {
     emptied: Option<Timestamp>,
     /// An operator has given up the findings up to this version.
     discarded: Option<Timestamp>,
+    /// The order to send again whose records an operator has given up.
+    waived: Option<Timestamp>,
 }
 
 /// The facts besides its row that decide whether a forwarder is missed.
@@ -187,8 +189,20 @@ impl Row {
         self.findings.merge(Findings { gap: Some((self.contact, range)), ..Findings::default() });
     }
 
-    pub(super) fn discard(&mut self) {
-        self.findings.merge(Findings { discarded: Some(self.contact), ..Findings::default() });
+    /// Takes the name of another forwarder, together with the losses that it is known to leave.
+    pub fn succeed(&mut self, other: &Self) {
+        let held_up = TimeRange {
+            start: other.included_until().unwrap_or_default(),
+            end: self.heard().saturating_add(DATED_AHEAD),
+        };
+        let losses = [other.findings.gap.map(|(_, range)| range), other.is_held_up.then_some(held_up)];
+        losses.into_iter().flatten().for_each(|range| self.note_loss(range));
+        self.replaces = Some(other.id.clone());
+    }
+
+    pub(super) fn discard(&mut self, resend: Option<Resend>) {
+        let waived = resend.filter(|order| order.is_agreed).map(|order| order.at);
+        self.findings.merge(Findings { discarded: Some(self.contact), waived, ..Findings::default() });
     }
 
     /// Identifies the latest call of [`Row::discard`].
@@ -248,7 +262,7 @@ impl Row {
             State::Late => Some(Cause::Late),
             State::Live | State::Stopped => None,
         };
-        let is_open = |order: &Resend| self.resent != Some(order.at) && self.discarded() < Some(order.at);
+        let is_open = |order: &Resend| ![self.resent, self.findings.waived].contains(&Some(order.at));
         let all = [
             self.findings.cloned.map(|_| lack(None, Timestamp::MAX, Cause::Cloned)),
             delay.map(|cause| lack(self.included_until(), Timestamp::MAX, cause)),
@@ -312,6 +326,7 @@ impl Findings {
             cloned: self.cloned.max(other.cloned).filter(|version| Some(*version) > discarded),
             emptied: self.emptied.max(other.emptied),
             discarded,
+            waived: self.waived.max(other.waived),
         };
     }
 }

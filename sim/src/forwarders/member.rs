@@ -159,7 +159,7 @@ impl Forwarders {
             clock: now.timestamp,
             records: pending.records.len() as u64 * LINES_PER_RECORD,
             refusals: pending.refusals.clone(),
-            fates: member.receipts.judge(replica, now.instant, &report.claims),
+            fates: member.receipts.judge(replica, now.instant, &report.inquiries),
             ..member.roster.orders(&id, report, self.resend)
         };
         Some(Reply { run: member.run.clone(), receipt, settled, details: Some(details), ..Reply::default() })
@@ -194,7 +194,7 @@ impl Forwarders {
     /// Runs `logmesh hosts discard` on the first member.
     pub(super) fn discard(&mut self, credential: usize) {
         self.credentials[credential].is_discarded = true;
-        self.members.entry(0).or_default().roster.discard(&credential.to_string());
+        self.members.entry(0).or_default().roster.discard(&credential.to_string(), self.resend);
     }
 }
 

@@ -180,7 +180,7 @@ impl Identity {
         is_due.then(|| self.key.issue(&Claims { issued: now, ..self.claims.clone() }))
     }
 
-    /// Returns the labels that every stream of the forwarder gets. An empty value removes the label.
+    /// Returns the labels that every stream of the forwarder gets, its name first. An empty value removes the label.
     pub fn stamps(&self) -> Vec<(String, String)> {
         let (Claims { id, host, .. }, terms) = (&self.claims, &self.key.terms);
         let [host_label, relay_label, id_label] = OWN_LABELS;

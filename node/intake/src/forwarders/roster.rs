@@ -75,7 +75,7 @@ impl Roster {
             is_proved && row.id != claims.id && row.wanted_name() == claims.host
         };
         let predecessors = Vec::from_iter(self.rows().filter(is_predecessor).cloned());
-        let replaces = predecessors.first().map(|row| row.id.clone());
+        let replaces = predecessors.first().cloned();
         for mut row in predecessors {
             // Its last contact may have been with another member, whose row must lose against this one.
             row.touch(claims.issued);
@@ -99,12 +99,13 @@ impl Roster {
             key.terms.takes_over && is_gone && tenants.iter().all(|tenant| includes(own, tenant))
         };
         let mut row = self.new_row(claims, now);
-        (row.replaces, row.resent) = (replaces, keys.resend.filter(|order| order.is_agreed).map(|order| order.at));
+        row.resent = keys.resend.filter(|order| order.is_agreed).map(|order| order.at);
+        replaces.inspect(|other| row.succeed(other));
         if is_member || !others.iter().all(is_vacant) {
             row.host = format!("{}{CLASH_MARK}{}", claims.host, claims.id);
         } else {
             for (other, _) in others {
-                row.replaces = Some(other.id.clone());
+                row.succeed(&other);
                 self.table.retire(other);
             }
         }

@@ -270,6 +270,7 @@ impl Sender {
         match (purpose, outcome) {
             (Purpose::Enrol(key), outcome) => {
                 self.session.on_enrolment(&key, outcome);
+                self.outbox.retry_refused();
                 self.times.next_report = self.session.route.ready_at();
             }
             (Purpose::Deliver(request), Ok(answer)) => self.on_answer(&request, answer),
@@ -292,8 +293,12 @@ impl Sender {
         if answer.receipt.is_some() || self.session.answering.as_ref() != Some(&member) {
             self.times.last_receipt = now;
         }
-        // A limit, the key or the member has changed.
-        if answer.terms.is_some() {
+        // A limit may have changed.
+        if answer
+            .terms
+            .as_ref()
+            .is_some_and(|new| Some(new.policies()) != self.session.terms().map(wire::Terms::policies))
+        {
             self.outbox.retry_refused();
         }
         self.outbox.handle_reply(self.clock.now(), &request.sent, &reply);

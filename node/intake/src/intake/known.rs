@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use logmesh_api::hosts::ID_LABEL;
 use logmesh_ingest::{Accepted, BodyError, Limits};
 use logmesh_logql::{Fingerprint, MergedEntry};
 use logmesh_protocol::record::Labels;
@@ -10,16 +11,17 @@ use logmesh_protocol::time::Timestamp;
 use super::rewrite::{Edit, rewrite};
 use crate::rules::Content;
 
-/// The hashes of stored entries. Two entries have the same one if queries count them once.
+/// The hashes of stored entries. They cover all that makes entries equal but the id of the forwarder, which a new enrolment changes.
 #[derive(Default)]
 pub struct Known(HashSet<blake3::Hash>);
 
 impl Known {
     /// Adds the entries of a query without stages.
     pub fn with(mut self, entries: &[MergedEntry]) -> Self {
-        self.0.extend(
-            entries.iter().map(|it| hash(&hash_of(&it.stream), it.entry.timestamp, it.fingerprint, &it.entry.line)),
-        );
+        for stream in entries.chunk_by(|one, other| one.stream == other.stream) {
+            let labels = hash_of(&stream[0].stream);
+            self.0.extend(stream.iter().map(|it| hash(&labels, it.entry.timestamp, it.fingerprint, &it.entry.line)));
+        }
         self
     }
 
@@ -49,7 +51,8 @@ impl Edit for Known {
 }
 
 fn hash_of(labels: &Labels) -> blake3::Hash {
-    blake3::hash(&labels.to_bytes())
+    let others = labels.iter().filter(|(name, _)| *name != ID_LABEL);
+    blake3::hash(&Labels::new(others.map(|(name, value)| (name.to_owned(), value.to_owned()))).to_bytes())
 }
 
 fn hash(stream: &blake3::Hash, time: Timestamp, metadata: Fingerprint, line: &str) -> blake3::Hash {

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
-use logmesh_api::hosts::ID_LABEL;
 use logmesh_ingest::forwarded::{self, Rejections};
 use logmesh_ingest::{BodyError, Limits};
 use logmesh_intake::forwarders::key::Identity;
@@ -92,7 +91,12 @@ impl Turn {
         let (groups, mut outcome) = run_decoder(unpacked, move || by_tenant(&identity, &packed, &stored)).await?;
         for (tenant, group) in groups {
             let resent = group.parts.partition_point(|part| report.first_resent.is_none_or(|first| part.index < first));
-            let known = self.find_known(&tenant, &group.batches[resent..]).await?;
+            let is_ordered =
+                || self.app.forwarders.keys(&self.app.policies).resend.is_some_and(|order| order.is_agreed);
+            let known = match &group.batches[resent..] {
+                batches @ [_, ..] if is_ordered() => Some(self.find_known(&tenant, batches).await?),
+                _ => None,
+            };
             self.store_group(tenant, group, known, &mut outcome).await?;
         }
         if report.clock.is_none() && outcome.adapt_to_older_forwarder() > 0 {
@@ -104,12 +108,12 @@ impl Turn {
         Ok(outcome)
     }
 
-    /// Reads the stored entries of the forwarder from the times of `batches`. In doubt, a record is stored twice.
+    /// Reads the stored entries of the host from the times of `batches`. In doubt, a record is stored twice.
     async fn find_known(&self, tenant: &str, batches: &[Vec<u8>]) -> Result<Known, Refused> {
         let (mut known, claims) = (Known::default(), &self.identity.claims);
         for TimeRange { start, end } in forwarded::ranges(batches).into_iter().take(KNOWN_HOURS_MAX) {
-            let query =
-                logmesh_logql::parse(&format!("{{{ID_LABEL}={:?}}}", claims.id)).expect("an id has only digits");
+            let (label, host) = self.identity.stamps().swap_remove(0);
+            let query = logmesh_logql::parse(&format!("{{{label}={host:?}}}")).map_err(|_| IntakeError::Bug)?;
             let (scope, limit) = (Scope::new(vec![tenant.to_owned()], None), (KNOWN_MAX - known.count()) as u32);
             let params = QueryParams { limit, ..QueryParams::range(start, end, Duration::from_secs(1)) };
             let found = self.app.queries.read_entries(&scope, &query, &params, |entries| known.with(&entries)).await;
@@ -132,12 +136,12 @@ impl Turn {
         &mut self,
         tenant: String,
         group: Group,
-        known: Known,
+        known: Option<Known>,
         outcome: &mut Outcome,
     ) -> Result<(), Refused> {
         let (Group { parts, batches }, decoded) = (group, Arc::<Mutex<Decoded>>::default());
         let unpacked = batches.iter().map(Vec::len).sum::<usize>();
-        outcome.has_one_copy |= known.count() > 0;
+        outcome.has_one_copy |= known.is_some();
         let stored = self.push(tenant, batches, known, decoded.clone()).await;
         let Decoded { bytes, rejections } = std::mem::take(&mut *decoded.lock());
         // Stamped labels can make the records much larger than the batches.
@@ -171,7 +175,7 @@ impl Turn {
         &mut self,
         tenant: String,
         batches: Vec<Vec<u8>>,
-        known: Known,
+        known: Option<Known>,
         decoded: Arc<Mutex<Decoded>>,
     ) -> Result<Stored, IntakeError> {
         let retention = self.app.intake.classifier(&tenant).longest();
@@ -181,6 +185,9 @@ impl Turn {
         let (stamps, decoder) = (self.identity.stamps(), self.decoder.take());
         let decode = move |limits: &Limits, now: Timestamp| {
             let (_decoder, mut decoded) = (decoder, decoded.lock());
+            // The mesh has taken resent records before, when they were younger.
+            let relaxed = known.is_some().then(|| Limits { past_max: retention, ..limits.clone() });
+            let limits = relaxed.as_ref().unwrap_or(limits);
             let result = forwarded::decode(&batches, &stamps, limits, now, now.saturating_sub(retention));
             decoded.bytes = match &result {
                 Ok((accepted, _)) => accepted.groups.iter().flat_map(|group| &group.chunks).map(Bytes::len).sum(),
@@ -189,7 +196,7 @@ impl Turn {
             };
             let (mut accepted, rejections) = result?;
             decoded.rejections = rejections;
-            known.remove_from(&mut accepted, limits).map(|()| accepted)
+            known.unwrap_or_default().remove_from(&mut accepted, limits).map(|()| accepted)
         };
         self.app.intake.store(admitted, decode).await
     }

@@ -13,8 +13,10 @@ impl Outbox {
     pub fn handle_reply(&mut self, now: Now, sent: &[Sent], reply: &Reply) {
         let unknown = Details { clock: now.timestamp, ..Details::default() };
         let details = reply.details.as_ref().unwrap_or(&unknown);
-        // Release 0.2.0 does not say which records it refuses.
-        let any = (reply.details.is_none() && reply.refused > 0).then_some(&Refusal::Whole);
+        if std::mem::replace(&mut self.is_member_older, reply.details.is_none()) && !self.is_member_older {
+            self.retry.0 = self.retry.0.min(Some(now.instant + RETRY_PAUSE_MAX));
+        }
+        let any = (self.is_member_older && reply.refused > 0).then_some(&Refusal::Whole);
         let (mut stored, mut taken) = (Batches::new(), Batches::new());
         for (at, batch) in (0..).zip(sent).filter(|(at, _)| !reply.later.contains(*at)) {
             let refusal = details.refusals.get(&at).or(any).filter(|_| !planted!(RefusedConfirmed));
@@ -104,7 +106,9 @@ impl Outbox {
         }
         if self.retry.0.is_none() {
             let longest = RETRY_PAUSE_MAX.max(Duration::from_secs(self.refused().1.bytes / RETRY_BYTES_PER_SECOND));
-            let pause = (2 * self.retry.1).clamp(RETRY_PAUSE_MIN, longest);
+            // An older member stores the other records of these batches again at each attempt.
+            let pause =
+                (2 * self.retry.1).clamp(RETRY_PAUSE_MIN, if self.is_member_older { Duration::MAX } else { longest });
             self.retry = (Some(now + pause), pause);
         }
     }
@@ -156,12 +160,14 @@ impl Outbox {
 
     /// Recalls whole segments. Members leave out the records that they have.
     fn on_resend(&mut self, order: Resend) {
+        let missed = order.earlier.filter(|(at, _)| Some(*at) != self.common.resent);
+        let since = missed.map_or(order.since, |(_, since)| since.min(order.since));
         self.common.resent = Some(order.at);
         self.unsaved.get_or_insert_default();
-        if self.common.deleted >= Some(order.since) {
+        if self.common.deleted >= Some(since) {
             self.note_loss(TimeRange { start: Timestamp::default(), end: order.until() }, 1);
         }
-        let since = Some(order.since.saturating_sub(RESEND_MARGIN));
+        let since = Some(since.saturating_sub(RESEND_MARGIN));
         let void = self.segments.iter().filter(|(_, it)| it.marks.taken_at >= since && !planted!(ResendSkipped));
         let batches =
             void.map(|(id, it)| (*id, it.marks.sent.union(&it.marks.refused).intersection(&it.held))).collect();

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::on_reply::RECEIPTS_MAX;
 use super::*;
-use crate::forwarding::{Details, Fate, Refusal, Reply};
+use crate::forwarding::{Details, Fate, Refusal, Reply, Resend};
 use crate::segment::Window;
 
 fn id(hour: u32) -> SegmentId {
@@ -101,4 +101,31 @@ fn only_confirmed_segments_are_surplus_and_only_unsent_batches_are_lost() {
     outbox.update(holdings(&[(3, 2)]));
     let restored = restarted(&outbox, &[(3, 3)]);
     assert_eq!((restored.lost, restored.unsent().0), (1, [(id(3), SeqSet::from_range(2..3))].into()));
+}
+
+#[test]
+fn an_older_member_gets_refused_hours_alone() {
+    let (mut outbox, older) = (Outbox::new(&BTreeMap::new(), holdings(&[(1, 1), (2, 1), (3, 1)])), Reply::default());
+    let sent = [1, 2].map(|hour| outbox.to_send(id(hour), 0));
+    outbox.handle_reply(Now::default(), &sent, &Reply { refused: 1, ..older.clone() });
+    outbox.retry_refused();
+    for (hour, refused) in [(1, 1), (2, 0), (3, 0)] {
+        assert_eq!(outbox.due(), [(id(hour), SeqSet::from_range(0..1))]);
+        send(&mut outbox, hour, 0..1, &Reply { refused, ..older.clone() });
+    }
+    assert_eq!(outbox.unconfirmed().1.batches, 1);
+}
+
+#[test]
+fn an_order_includes_the_one_that_a_forwarder_has_missed() {
+    let first = Resend::new(Window(0).start(), Window(5).start(), None).agreed();
+    let second = Resend::new(Window(6).start(), Window(7).start(), Some(first)).agreed();
+    for (orders, unsent) in [(&[first, second][..], 0), (&[second], 1)] {
+        let mut outbox = Outbox::new(&BTreeMap::new(), holdings(&[(1, 1)]));
+        for order in orders {
+            let details = Some(Details { resend: Some(*order), ..Details::default() });
+            send(&mut outbox, 1, 0..1, &Reply { details, ..Reply::default() });
+        }
+        assert_eq!(outbox.unsent().1.batches, unsent);
+    }
 }

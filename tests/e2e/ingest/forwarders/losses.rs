@@ -139,6 +139,25 @@ fn after_a_restore_forwarders_send_what_the_backup_lacks_once_an_operator_agrees
 }
 
 #[test]
+fn sending_again_copes_with_a_new_id_aged_records_and_a_host_that_is_gone() {
+    let (_turn, mesh) = (Weight::Light.turn(), members(1));
+    let key = || create_key(&mesh, &json!({ "forget_after_seconds": 600 }));
+    let [web, mut gone] = ["web", "gone"].map(|name| start_forwarder(forwarder_plan(&mesh, name, &key())));
+    Protocol::LokiJson.push_well(&web.client(), "shop", &[Record { at: now_nanos() - DAY, line: "old".to_owned() }]);
+    wait_confirmed(&web);
+    mesh.client(0).run(&["hosts", "revoke", "web"]);
+    fs::write(mesh.directory().join("web.key"), key()).unwrap();
+    wait_state(&mesh, "web", "live");
+    gone.terminate();
+    set_limit(&mesh, "past_max", "1h");
+    mesh.client(0).run(&["hosts", "resend", "--since", "1h", "--yes"]);
+    wait_reported(&mesh, "gone", "send its records again");
+    mesh.client(0).run(&["hosts", "discard", "gone", "--yes"]);
+    wait_arrival(&mesh, "recent complete");
+    assert_eq!(taken(&mesh.client(0)), 1);
+}
+
+#[test]
 fn many_records_on_one_member_are_not_sent_again_after_a_failover() {
     let (_turn, mut mesh) = (Weight::Light.turn(), members(2));
     let mut web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));

@@ -11,7 +11,9 @@ use super::harness::{
     wait_problem,
 };
 use crate::harness::webhook::Webhook;
-use crate::harness::{Certificate, Mesh, Node, SHORT_TIMEOUT, Weight, eventually, now_nanos, shifted_clock};
+use crate::harness::{
+    Certificate, Mesh, Node, Received, SHORT_TIMEOUT, Tail, Weight, eventually, now_nanos, shifted_clock,
+};
 
 /// Waits until the header about forwarders has one of these values. Returns the warnings.
 pub(super) fn wait_arrival(mesh: &Mesh, values: &str) -> String {
@@ -70,9 +72,11 @@ fn a_host_that_stays_away_is_missed_and_a_forgotten_one_can_be_revoked() {
     let (_turn, mesh) = (Weight::Light.turn(), members(1));
     let start = |name, terms| start_forwarder(forwarder_plan(&mesh, name, &create_key(&mesh, &terms)));
     let [mut web, mut spot] = [start("web", json!({})), start("spot", json!({ "forget_after_seconds": 3 }))];
+    let mut tail = Tail::open(&mesh.client(0), &[("query", APP)], &[]).unwrap();
     assert!(web.terminate().success() && spot.terminate().success());
     let warnings = wait_arrival(&mesh, "late");
     assert!(warnings.contains("web has been silent") && !warnings.contains("spot"), "{warnings}");
+    tail.read_until(&mut Received::default(), SHORT_TIMEOUT, "it warns", |it| it.frame.to_string().contains("silent"));
     eventually(SHORT_TIMEOUT, "it is forgotten", || host(&mesh, "spot").is_null().then_some(()));
     mesh.client(0).run(&["hosts", "revoke", "spot"]);
     spot.restart();

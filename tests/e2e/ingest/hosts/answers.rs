@@ -162,9 +162,11 @@ fn an_alert_reports_a_silent_forwarder_but_no_short_lived_one() {
     let labels = Vec::from_iter(alerts.iter().map(|alert| (&alert["labels"]["alertname"], &alert["labels"]["host"])));
     assert_eq!(labels, [(&json!("LogmeshForwarderSilent"), &json!("web"))]);
     assert_eq!(listed(&admin, "spot"), Value::Null);
+    web.report(&Report { is_held_up: true, has_stopped: true, ..caught_up() });
     let heir = Imitation::enrol(&admin, &key, "web");
     assert_eq!((&heir.host[..], &listed(&admin, "web")["id"]), ("web", &json!(heir.id)));
     assert!(admin.json("/logmesh/v1/status")["forwarders"]["notes"].to_string().contains(&web.id));
+    assert!(listed(&admin, "web")["problems"]["loss"].is_string());
 }
 
 #[test]
