@@ -23,8 +23,6 @@ class Line:
     # The name of the node that may have the only copy.
     only_on: str | None = None
     was_archived: bool = False
-    # Whether this mesh has taken it over with the archive.
-    is_inherited: bool = False
 
 
 class State(Enum):
@@ -69,6 +67,8 @@ class Model:
     deletions: dict = field(default_factory=dict)
     # For each class, the age in seconds up to which the mesh has promised to keep records.
     terms: dict = field(default_factory=dict)
+    # The hours that this mesh has taken over with the archive.
+    inherited_hours: set = field(default_factory=set)
 
     def required(self):
         """Returns the words that a complete answer must have."""
@@ -83,8 +83,7 @@ class Model:
 
     def offloaded(self, words, now):
         """Returns those of the archived words that may have left the nodes, such as those of inherited hours."""
-        inherited = {line.seconds // 3600 for line in self.lines.values() if line.is_inherited}
-        lines = (self.lines[word] for word in words)
+        lines, inherited = (self.lines[word] for word in words), self.inherited_hours
         return {line.word for line in lines if line.seconds // 3600 in inherited or now - line.seconds > KEEP_MIN}
 
     def excuse(self, words, sentence):

@@ -6,7 +6,7 @@ import time
 
 import checks
 from bucket import BACKUPS, location
-from host import DAY, wait_for
+from host import DAY, HOUR, wait_for
 from mesh import archive_status, seconds
 from model import Knowledge, Saved
 from plan import Skip, step
@@ -141,11 +141,11 @@ def lose_site(world, place, age, archive, hours):
         saved = Saved(set(), saved.knowledge if has_succeeded and saved else world.history[0])
     inherited = set()
     if has_succeeded and archive_status(node).get("used") and archive == "same":
-        inherited = archived.words
+        # The present hour has the events and the audit trail of the lost site.
+        inherited = {world.model.lines[word].seconds // HOUR for word in archived.words} | {world.host.now() // HOUR}
         saved = Saved(saved.words | archived.words, max(saved.knowledge, archived.knowledge, key=lambda it: it.at))
     world.model, world.has_lost_disk = world.model.restored(saved, world.history), False
-    for line in world.model.lines.values():
-        line.is_inherited = line.word in inherited
+    world.model.inherited_hours = inherited
     if not has_succeeded:
         world.model.terms = {}
     world.note_return()
