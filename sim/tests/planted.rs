@@ -32,7 +32,7 @@ const FROM: [(Bug, u64); 79] = [
     (Bug::DigestOfTheFirst, 7),
     (Bug::MovedByLiveness, 1),
     (Bug::RefusesAlone, 1),
-    (Bug::NeverScrubbed, 192),
+    (Bug::NeverScrubbed, 796),
     (Bug::CancellationUndone, 3),
     (Bug::RemovalUndone, POLICY_SEEDS_FROM),
     (Bug::NoticeSkipped, POLICY_SEEDS_FROM),
