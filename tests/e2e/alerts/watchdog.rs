@@ -138,7 +138,8 @@ fn what_only_one_node_knows_is_reported_until_it_is_over() {
     assert!(mesh.client(0).metric("logmesh_token_expiry_seconds").unwrap() > 0.0);
 
     good.iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
-    [log, ballast, disk.0.join("rest")].iter().for_each(|path| fs::remove_file(path).unwrap());
+    [&log, &ballast, &disk.0.join("rest")].iter().for_each(|path| fs::remove_file(path).unwrap());
+    fs::write(log, "").unwrap();
     succeed(node, "token create --right push --name shipper --expires 90d");
     for (alert, _) in expected {
         wait(&hook, "resolved", alert);
