@@ -282,4 +282,5 @@ const FIXED: &[(u64, &str)] = &[
         10_001_000_009_205,
         "simulator: it applied a returning host's erasure to records that had arrived just as it ended",
     ),
+    (10_000_000_000_711_272, "a batch that was damaged on its only holder blocked all later receipts"),
 ];

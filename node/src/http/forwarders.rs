@@ -222,12 +222,14 @@ async fn answer(app: &App, identity: &Identity, report: &Report, receipt: Option
         true => forwarders.judge(&app.mesh, report.inquiries.clone()).await,
         false => Default::default(),
     };
+    // It is read after `settled`, which must never apply to the receipts of a void run.
+    let run = forwarders.receipts.lock().run().to_owned();
     if receipt > Some(settled) {
         forwarders.save_receipts(&app.store).await;
     }
     let orders = forwarders.roster.lock().table.orders(&identity.claims.id, report, keys.resend);
     Answer {
-        run: forwarders.run.clone(),
+        run,
         receipt,
         settled,
         details: Some(Details { member: receipt.map(|_| app.node), clock: Clock::timestamp(), fates, ..orders }),

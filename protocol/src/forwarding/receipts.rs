@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::checkpoint::Checkpoint;
+use super::checkpoint::{Batches, Checkpoint};
 use super::message::{Fate, Inquiry};
 use crate::id::NodeId;
 use crate::replica::Replica;
@@ -16,6 +16,8 @@ pub struct Receipts {
     present: Fate,
     earlier: Vec<Fate>,
     checkpoint: Checkpoint<u64>,
+    /// The batches of this start that were damaged before they had a second copy. No valid receipt covers them.
+    damaged: Batches,
     /// The lists of other members, and when they were asked for them.
     others: BTreeMap<NodeId, (Instant, Vec<Fate>)>,
     /// Since when this member counts the records that it has asked for again, and their number.
@@ -30,6 +32,11 @@ impl Receipts {
         Self { present: Fate { run, ..Fate::default() }, earlier: saved, ..Self::default() }
     }
 
+    /// Identifies the present run. It changes when damage makes its open receipts void.
+    pub fn run(&self) -> &str {
+        &self.present.run
+    }
+
     /// Returns a receipt for all that this member has stored so far.
     pub fn issue(&mut self) -> u64 {
         self.present.valid += 1;
@@ -39,7 +46,8 @@ impl Receipts {
     /// Settles the receipts whose batches have their second copy. Returns the latest such receipt of this run.
     pub fn settle(&mut self, replica: &Replica) -> u64 {
         if self.present.settled < self.present.valid {
-            let uncopied = if planted!(SettledWithOneCopy) { BTreeMap::new() } else { replica.uncopied() };
+            let mut uncopied = if planted!(SettledWithOneCopy) { BTreeMap::new() } else { replica.uncopied() };
+            self.take_damaged(replica, &mut uncopied);
             self.present.settled = self.checkpoint.advance(self.present.valid, uncopied).unwrap_or(0);
         }
         for fate in self.earlier.iter_mut().filter(|fate| fate.settled < fate.valid) {
@@ -66,6 +74,25 @@ impl Receipts {
     /// Answers the inquiries of a report. Leaves out those that must wait for a member that is away.
     pub fn judge(&mut self, replica: &Replica, now: Instant, inquiries: &[Inquiry]) -> Vec<Fate> {
         inquiries.iter().take(INQUIRIES_MAX).filter_map(|inquiry| self.fate(replica, now, inquiry)).collect()
+    }
+
+    /// Takes the damaged batches out of `uncopied`, because they would block all later receipts. Begins another run if some
+    /// are new, so that forwarders send them again.
+    fn take_damaged(&mut self, replica: &Replica, uncopied: &mut Batches) {
+        let mut is_void = false;
+        for (id, seqs) in uncopied {
+            let damaged = seqs.intersection(&replica.damaged_in(id));
+            *seqs = seqs.difference(&damaged);
+            if !damaged.is_empty() && self.damaged.get(id).is_none_or(|known| !known.is_superset(&damaged)) {
+                self.damaged.insert(*id, damaged);
+                is_void = true;
+            }
+        }
+        if is_void {
+            self.earlier.insert(0, Fate { valid: self.present.settled, ..self.present.clone() });
+            self.earlier.truncate(RUNS_MAX);
+            self.present.run = blake3::hash(self.present.run.as_bytes()).to_hex()[..16].to_owned();
+        }
     }
 
     fn fate(&mut self, replica: &Replica, now: Instant, inquiry: &Inquiry) -> Option<Fate> {

@@ -49,6 +49,11 @@ impl Replica {
         self.unsettled().any(|(_, segment)| !segment.quarantined.is_empty())
     }
 
+    /// Returns the batches of a segment that are damaged here.
+    pub(crate) fn damaged_in(&self, id: &SegmentId) -> SeqSet {
+        self.segments.find(id).map(|segment| segment.quarantined.clone()).unwrap_or_default()
+    }
+
     /// Tells whether gossip considers a peer up.
     pub(crate) fn is_live(&self, node: NodeId) -> bool {
         self.members.is_live(node)

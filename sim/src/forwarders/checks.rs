@@ -78,7 +78,10 @@ impl Forwarders {
             let unconfirmed =
                 host.outbox.as_ref().map(|outbox| (outbox.unconfirmed().1.batches, outbox.unsent().1.batches));
             if unconfirmed != Some((0, 0)) || !host.unread.is_empty() {
-                return Some(format!("forwarder {index} has {unconfirmed:?} unconfirmed and unsent batches"));
+                let receipts = Vec::from_iter(self.members.values().map(|member| member.receipts.list()));
+                return Some(format!(
+                    "forwarder {index} has {unconfirmed:?} unconfirmed and unsent batches; {receipts:?}"
+                ));
             }
         }
         let mut count = 0;

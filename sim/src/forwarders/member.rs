@@ -16,7 +16,7 @@ use crate::world::{World, node};
 #[derive(Default)]
 pub(super) struct Member {
     pub(super) roster: Roster,
-    receipts: Receipts,
+    pub(super) receipts: Receipts,
     boot: Option<Boot>,
     run: String,
     /// The run of each peer, and the place in its changes.
@@ -162,7 +162,13 @@ impl Forwarders {
             fates: member.receipts.judge(replica, now.instant, &report.inquiries),
             ..member.roster.orders(&id, report, self.resend)
         };
-        Some(Reply { run: member.run.clone(), receipt, settled, details: Some(details), ..Reply::default() })
+        Some(Reply {
+            run: member.receipts.run().to_owned(),
+            receipt,
+            settled,
+            details: Some(details),
+            ..Reply::default()
+        })
     }
 
     /// Lets each member ask two others for their changes, and then tidy and save its roster.
