@@ -215,7 +215,7 @@ fn running(world: &World, index: u16) -> Option<&Replica> {
     world.hosts[&node(index)].replica.as_ref().filter(|_| world.hosts.paused_until(index) <= world.nanos)
 }
 
-/// A record stands for so many lines that the limit on repeated ones is reached.
+/// Lets a few records reach the limit on repeated lines.
 const LINES_PER_RECORD: u64 = 500;
 const FORGET_AFTER: Duration = Duration::from_hours(24);
 /// The time in which the first members meet.
