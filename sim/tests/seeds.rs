@@ -283,4 +283,5 @@ const FIXED: &[(u64, &str)] = &[
         "simulator: it applied a returning host's erasure to records that had arrived just as it ended",
     ),
     (10_000_000_000_711_272, "a batch that was damaged on its only holder blocked all later receipts"),
+    (10_000_000_008_110_453, "discarding refused records also gave up the recalled ones of their batch"),
 ];

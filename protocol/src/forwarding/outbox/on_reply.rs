@@ -77,7 +77,7 @@ impl Outbox {
         self.change(&batches, |it, seqs| it.confirmed = it.confirmed.union(&seqs.intersection(&it.marks.sent)));
     }
 
-    /// Makes all records of these batches unsent again.
+    /// Makes all records of these batches unsent again. None counts as refused, because an operator could give it up.
     fn recall(&mut self, batches: &Batches) {
         for (id, seqs) in batches {
             self.lose(*id, self.segments.get(id).map_or(seqs.len(), |it| seqs.difference(&it.held).len()));
@@ -85,7 +85,9 @@ impl Outbox {
         self.change(batches, |segment, seqs| {
             segment.marks.returned = segment.marks.returned.union(seqs);
             segment.marks.rests.retain(|seq, _| !seqs.contains(*seq));
-            for set in [&mut segment.confirmed, &mut segment.marks.sent, &mut segment.resting] {
+            for set in
+                [&mut segment.confirmed, &mut segment.marks.sent, &mut segment.marks.refused, &mut segment.resting]
+            {
                 *set = set.difference(seqs);
             }
         });

@@ -98,6 +98,7 @@ fn a_clone_and_an_emptied_store_are_reported_until_an_operator_gives_them_up() {
     mesh.client(0).run(&["hosts", "discard", "web", "--yes"]);
     wait_arrival(&mesh, "recent complete");
 
+    wait_state(&mesh, "web", "live");
     web.kill9();
     fs::remove_dir_all(web.plan.data.join("store")).unwrap();
     web.restart();
