@@ -290,8 +290,9 @@ proptest! {
     #[test]
     fn complete_value_counts_agree_with_the_lines(seed: u64, mask: u64) {
         let (mut source, query) = (Source::new(seed), Query::new(true));
-        let padding = format!("{{\"pad\":\"{}\",", "x".repeat(4000));
-        let lines = Vec::from_iter((0..60).map(|_| source.object(2).replacen('{', &padding, 1).replace(",}", "}").into_bytes()));
+        let padding = format!("{{\"pad\":\"{}\"", "x".repeat(4000));
+        let padded = |object: String| format!("{padding}{}{}", if object.contains('"') { "," } else { "" }, &object[1..]);
+        let lines = Vec::from_iter((0..60).map(|_| padded(source.object(2)).into_bytes()));
         let (encoded, rows) = (encode(&lines), selection(mask, lines.len()));
         let (counts, mut counted) = (open(&encoded.bytes, lines.len()).unwrap().value_counts(&rows).unwrap(), Vec::new());
         let visit = |excerpt: &[u8], counts: &[StreamCount]| {
