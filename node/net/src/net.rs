@@ -142,6 +142,15 @@ impl Net {
         self.peers.get(to).map_or(0, |peer| peer.queue.bytes())
     }
 
+    /// Sends a request whose answer has one piece, and returns that. Returns `None` if it fails. Callers set a time limit.
+    pub async fn ask(&self, to: NodeId, request: Bytes) -> Option<Bytes> {
+        let mut response = self.request(to, request).await.ok()?;
+        let piece = response.next().await.ok()??;
+        // Reading the end keeps the stream for the next request.
+        let _ = response.next().await;
+        Some(piece)
+    }
+
     /// Sends a request to another member. Returns as soon as the member has accepted the request. Dropping the future
     /// or the response cancels the request.
     pub async fn request(&self, to: NodeId, request: Bytes) -> Result<Response, RequestError> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use logmesh_logql::{self as logql, LabelFilter, LogExpr, MatchOp, Matcher, QueryParams, QueryResult, Stage};
 use logmesh_protocol::query::{Completeness, Doubt};
+use logmesh_protocol::record::SAMPLE_RATE;
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::policies::PolicyTable;
 
@@ -87,7 +88,7 @@ impl QueryService {
         range: TimeRange,
     ) -> Result<Completeness, QueryError> {
         log.stages.truncate(log.stages.iter().rposition(Stage::is_filter).map_or(0, |last| last + 1));
-        let has_rate = Matcher { name: RATE.to_owned(), op: MatchOp::NotEqual, value: String::new() };
+        let has_rate = Matcher { name: SAMPLE_RATE.to_owned(), op: MatchOp::NotEqual, value: String::new() };
         let at = log.stages.iter().take_while(|stage| matches!(stage, Stage::LineFilter(_))).count();
         log.stages.insert(at, Stage::LabelFilter(LabelFilter::Text(has_rate)));
         let text = format!("sum(count_over_time({log} | drop __error__, __error_details__ [{}ns]))", range.nanos());
@@ -109,7 +110,7 @@ fn judge(rules: &[&Discard], Lines { logs, range, are_listed }: Lines) -> (Compl
     let (mut said, mut suspects) = (Completeness::default(), Vec::new());
     for log in logs {
         // Such a query weighs or excludes the sample itself.
-        let names_rate = log.to_string().contains(RATE);
+        let names_rate = log.to_string().contains(SAMPLE_RATE);
         let (query, mut is_suspect) = (Conditions::of(&log), false);
         for Discard { conditions, samples, period, .. } in rules.iter().filter(|rule| !(rule.samples && names_rate)) {
             let was_in_force = period.start < range.end && range.start < period.end;
@@ -128,7 +129,7 @@ fn judge(rules: &[&Discard], Lines { logs, range, are_listed }: Lines) -> (Compl
 pub(super) fn note_sampled_entries(result: &QueryResult, said: &mut Completeness) {
     let QueryResult::Streams(streams) = result else { return };
     let mut metadata = streams.iter().flat_map(|stream| &stream.entries).flat_map(|entry| &entry.metadata);
-    if metadata.any(|(name, _)| name == RATE) {
+    if metadata.any(|(name, _)| name == SAMPLE_RATE) {
         said.note_doubt(Doubt::Sampled, SAMPLED);
     }
 }
@@ -138,8 +139,6 @@ pub(super) fn is_sampled(said: &Completeness) -> bool {
     said.notices.values().any(|doubt| *doubt == Doubt::Sampled)
 }
 
-/// The metadata that says for how many records a kept one stands.
-const RATE: &str = "logmesh_sample_rate";
 const SAMPLED: &str = "a rule has sampled lines of this query, so counts are too low; logmesh_sample_rate says for how many each kept line stands";
 const UNKNOWN: &str = "a rule may have sampled lines of this query; the search for them has exceeded a limit";
 const DROPPED: &str = "a rule drops lines that this query asks for, or did so in its range; see `logmesh rules list`";

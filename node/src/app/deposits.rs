@@ -11,11 +11,12 @@ use tokio::time::sleep;
 
 use super::App;
 
-/// Returns the positions with this name on the members that answer in time, and whether no member is away.
+/// Returns the positions with this name on the members that answer in time, and whether all have answered.
 pub(crate) async fn find(app: &App, name: &str) -> (Vec<Kept>, bool) {
     let peers = Vec::from_iter(app.seen.borrow().view.peers.iter().map(|(node, peer)| (*node, peer.live)));
     let requests = Vec::from_iter(peers.iter().filter(|(_, live)| *live).map(|(node, _)| ask(app, *node, name)));
     let answers: Vec<_> = stream::iter(requests).buffer_unordered(ASKED_MAX).take_until(sleep(WAIT)).collect().await;
+    let answers = Vec::from_iter(answers.into_iter().flatten());
     let is_whole = answers.len() == peers.len();
     (answers.into_iter().flatten().chain(block_in_place(|| read(&app.store, name))).collect(), is_whole)
 }
@@ -33,12 +34,9 @@ pub(crate) async fn answer(app: &App, IncomingRequest { body, reply, .. }: Incom
     }
 }
 
-async fn ask(app: &App, node: NodeId, name: &str) -> Option<Kept> {
-    let mut response = app.net.request(node, [&[TAG], name.as_bytes()].concat().into()).await.ok()?;
-    let piece = response.next().await.ok()??;
-    // Reading the end keeps the stream for the next request.
-    let _ = response.next().await;
-    serde_json::from_slice(&piece).ok()?
+/// Returns the answer of a member, which may have no positions.
+async fn ask(app: &App, node: NodeId, name: &str) -> Option<Option<Kept>> {
+    serde_json::from_slice(&app.net.ask(node, [&[TAG], name.as_bytes()].concat().into()).await?).ok()
 }
 
 /// The first byte of requests. No message version and no other request has this number, so release 0.2.0 drops them.

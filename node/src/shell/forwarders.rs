@@ -153,14 +153,8 @@ async fn exchange(app: &App, cursors: &mut BTreeMap<NodeId, Cursor>, now: time::
 async fn pull(app: &App, node: NodeId, mut cursor: Cursor, asked: time::Instant) -> Option<Cursor> {
     for _ in 0..=2 * FORWARDERS_MAX / ROWS_MAX {
         let request = [&[TAG], &serde_json::to_vec(&cursor).ok()?[..]].concat();
-        let ask = async {
-            let mut response = app.net.request(node, request.into()).await.ok()?;
-            let piece = response.next().await.ok()??;
-            // Reading the end keeps the stream for the next request.
-            let _ = response.next().await;
-            serde_json::from_slice::<Changes>(&piece).ok()
-        };
-        let Changes { cursor: next, contact, rows, receipts } = timeout(ANSWER_TIMEOUT, ask).await.ok()??;
+        let piece = timeout(ANSWER_TIMEOUT, app.net.ask(node, request.into())).await.ok()??;
+        let Changes { cursor: next, contact, rows, receipts } = serde_json::from_slice(&piece).ok()?;
         set_contact(app, node, contact);
         app.forwarders.receipts.lock().learn(node, asked, receipts);
         let (keys, is_last) = (app.forwarders.keys(&app.policies), rows.len() < ROWS_MAX);
@@ -205,10 +199,7 @@ fn digest(app: &App, certain: Timestamp, is_due: bool) -> bool {
             shards.next().and_then(|rows| serde_json::to_vec(rows).ok()).unwrap_or_default(),
         ));
     }
-    let (done, outcome) = std::sync::mpsc::sync_channel(1);
-    let done = Box::new(move |outcome: Result<_, _>| _ = done.send(outcome.is_ok()));
-    app.store.commit_with(logmesh_store::Commit::Append(Vec::new()), values.into(), done);
-    let is_saved = outcome.recv() == Ok(true);
+    let is_saved = app.store.commit_settings(values.into()).is_ok();
     app.forwarders.roster.lock().table.must_save |= !is_saved;
     is_saved
 }

@@ -93,11 +93,7 @@ impl Sender {
     }
 
     async fn ask(&self, node: NodeId, request: Bytes) -> Option<u8> {
-        let mut response = self.net.request(node, request).await.ok()?;
-        let piece = response.next().await.ok()??;
-        // Reading the end keeps the stream for the next request.
-        let _ = response.next().await;
-        codec::decode(TAG, &piece).ok()?
+        codec::decode(TAG, &self.net.ask(node, request).await?).ok()?
     }
 }
 

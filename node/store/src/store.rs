@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use rocksdb::WriteBatch;
 
 use crate::adopt::{AdoptError, adopt};
-use crate::commit::{Commit, Done, Job, Queue, SettingChanges, Stored};
+use crate::commit::{Commit, CommitError, Done, Job, Queue, SettingChanges, Stored};
 use crate::db::{Db, SETTING_VERSION, View, put_setting};
 use crate::directory::{LOSS, remove_mark};
 use crate::disk::Disk;
@@ -97,6 +97,13 @@ impl Store {
     /// busy.
     pub fn commit(&self, work: Commit, done: Done) {
         self.commit_with(work, SettingChanges::default(), done);
+    }
+
+    /// Commits only settings, and blocks until they are durable.
+    pub fn commit_settings(&self, settings: SettingChanges) -> Result<(), CommitError> {
+        let (done, outcome) = std::sync::mpsc::sync_channel(1);
+        self.commit_with(Commit::Append(Vec::new()), settings, Box::new(move |it| _ = done.send(it.map(drop))));
+        outcome.recv().unwrap_or(Err(CommitError::Closed))
     }
 
     /// Like [`Store::commit`], and stores `settings` in the same atomic write.

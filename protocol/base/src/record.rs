@@ -60,6 +60,8 @@ pub fn metadata_pairs(mut input: &[u8]) -> Vec<(&str, &str)> {
 
 /// The name of the metadata that contains the level of a record, such as `error`.
 pub const DETECTED_LEVEL: &str = "detected_level";
+/// The name of the metadata that says for how many records a sampled one stands.
+pub const SAMPLE_RATE: &str = "logmesh_sample_rate";
 
 /// Writes a chunk record by record.
 ///

@@ -190,14 +190,21 @@ impl Row {
     }
 
     /// Takes the name of another forwarder, together with the losses that it is known to leave.
-    pub fn succeed(&mut self, other: &Self) {
+    pub fn succeed(&mut self, other: &Self, resend: Option<Resend>) {
         let held_up = TimeRange {
             start: other.included_until().unwrap_or_default(),
             end: self.heard().saturating_add(DATED_AHEAD),
         };
-        let losses = [other.findings.gap.map(|(_, range)| range), other.is_held_up.then_some(held_up)];
+        let unsent = resend.filter(|order| other.owes(order));
+        let unsent = unsent.map(|order| TimeRange { start: Timestamp::default(), end: order.until() });
+        let losses = [other.findings.gap.map(|(_, range)| range), other.is_held_up.then_some(held_up), unsent];
         losses.into_iter().flatten().for_each(|range| self.note_loss(range));
         self.replaces = Some(other.id.clone());
+    }
+
+    /// Tells whether it has neither taken this order, nor been released from it.
+    fn owes(&self, order: &Resend) -> bool {
+        ![self.resent, self.findings.waived].contains(&Some(order.at))
     }
 
     pub(super) fn discard(&mut self, resend: Option<Resend>) {
@@ -262,13 +269,12 @@ impl Row {
             State::Late => Some(Cause::Late),
             State::Live | State::Stopped => None,
         };
-        let is_open = |order: &Resend| ![self.resent, self.findings.waived].contains(&Some(order.at));
         let all = [
             self.findings.cloned.map(|_| lack(None, Timestamp::MAX, Cause::Cloned)),
             delay.map(|cause| lack(self.included_until(), Timestamp::MAX, cause)),
             watch
                 .resend
-                .filter(|it| it.is_agreed && is_open(it))
+                .filter(|it| it.is_agreed && self.owes(it))
                 .map(|order| lack(None, order.until(), Cause::Restored)),
             self.findings.gap.map(|(_, it)| lack(Some(it.start).filter(|time| !is_default(time)), it.end, Cause::Lost)),
         ];

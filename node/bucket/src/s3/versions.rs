@@ -6,6 +6,7 @@ use http_body_util::{BodyExt, Limited};
 use object_store::aws::AwsAuthorizer;
 use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
 use reqwest::Url;
+use tokio::time::timeout;
 
 use super::{S3, directory, wrap};
 use crate::{BucketError, Patience};
@@ -26,13 +27,19 @@ pub enum UnlistedCopy {
     SoftDeleted,
     /// Another bucket, to which a rule copies objects.
     Replicated,
+    /// Such a bucket may exist, because the server has not answered.
+    Unchecked,
 }
 
 impl S3 {
     pub(crate) async fn unlisted_copies(&self, patience: Patience) -> Vec<UnlistedCopy> {
-        // Many servers refuse this request, and keys may lack the right.
-        let rules = self.ask(Patience { retry_for: Duration::ZERO, ..patience }, &[("replication", "")]).await;
-        let replicated = rules.is_ok_and(|xml| xml.contains("<Destination>")).then_some(UnlistedCopy::Replicated);
+        let rules = self.ask(Patience { retry_for: Duration::ZERO, ..patience }, &[("replication", "")]);
+        let replicated = match timeout(patience.timeout, rules).await {
+            Ok(Ok(xml)) => xml.contains("<Destination>").then_some(UnlistedCopy::Replicated),
+            // Many servers refuse this request, and keys may lack the right.
+            Ok(Err(error)) if !error.is_transient() => None,
+            Ok(Err(_)) | Err(_) => Some(UnlistedCopy::Unchecked),
+        };
         self.transport.is_google().then_some(UnlistedCopy::SoftDeleted).into_iter().chain(replicated).collect()
     }
 

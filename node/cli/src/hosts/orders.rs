@@ -72,7 +72,8 @@ impl Resend {
             true => ("Do without them?", "answers no longer warn of them\n"),
             false => (
                 "They can include lines that a lost mesh had erased. Have you repeated these erasures?",
-                "forwarders send them after their next reports; `logmesh hosts` shows them as late meanwhile\n",
+                "forwarders send them after their next reports; `logmesh hosts` shows them as late meanwhile.\n\
+                 Check that it lists all your hosts: answers do not warn of one that has not reported since a restore\n",
             ),
         };
         if self.consent.is_explicit(question)? {

@@ -11,7 +11,7 @@ use logmesh_collect::inheritance::{SHARD_BYTES_MAX, SHARDS};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::limits::{Bucket, Rate};
-use logmesh_store::{Commit, Store};
+use logmesh_store::Store;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -95,7 +95,7 @@ impl Forwarders {
     /// Returns the latest of the positions that members have `found`. They are empty if the predecessor has left none.
     pub fn inheritance(&self, identity: &Identity, found: Vec<Kept>) -> Option<Positions> {
         let is_granted = |kept: &Kept| kept.tenants.iter().all(|tenant| includes(&identity.key.terms.tenants, tenant));
-        let replaces = self.roster.lock().rows().any(|row| row.id == identity.claims.id && row.replaces.is_some());
+        let replaces = self.roster.lock().table.row(&identity.claims.id).is_some_and(|row| row.replaces.is_some());
         let empty = (replaces || !found.is_empty()).then(Positions::default);
         found.into_iter().filter(is_granted).max_by_key(|kept| kept.time).map(|kept| kept.positions).or(empty)
     }
@@ -118,7 +118,7 @@ impl Forwarders {
             shards.into_keys().chain([key])
         });
         // A later call repeats this.
-        _ = commit(store, keys.map(|key| (key, Vec::new())).collect());
+        _ = store.commit_settings(keys.map(|key| (key, Vec::new())).collect());
     }
 }
 
@@ -153,17 +153,11 @@ fn keep(store: &Store, identity: &Identity, mut positions: Positions, base: Opti
     let (owner, tenants) = (identity.claims.id.clone(), identity.key.terms.tenants.clone());
     let kept = serde_json::to_vec(&Kept { owner, tenants, time: Clock::timestamp(), positions });
     changes.insert(format!("{HOSTS_PREFIX}{name}"), kept.expect("plain fields can be written as JSON"));
-    commit(store, changes.into_iter().collect())
+    store.commit_settings(changes.into_iter().collect()).map_err(|_| DepositError::Store)
 }
 
 fn without_shards(store: &Store, name: &str) -> Option<Kept> {
     serde_json::from_slice(&store.setting(&format!("{HOSTS_PREFIX}{name}")).ok()??).ok()
-}
-
-fn commit(store: &Store, changes: Vec<(String, Vec<u8>)>) -> Result<(), DepositError> {
-    let (done, outcome) = std::sync::mpsc::sync_channel(1);
-    store.commit_with(Commit::Append(Vec::new()), changes.into(), Box::new(move |it| _ = done.send(it.is_ok())));
-    if outcome.recv() == Ok(true) { Ok(()) } else { Err(DepositError::Store) }
 }
 
 fn shards_prefix(name: &str) -> String {

@@ -100,12 +100,12 @@ impl Roster {
         };
         let mut row = self.new_row(claims, now);
         row.resent = keys.resend.filter(|order| order.is_agreed).map(|order| order.at);
-        replaces.inspect(|other| row.succeed(other));
+        replaces.inspect(|other| row.succeed(other, keys.resend));
         if is_member || !others.iter().all(is_vacant) {
             row.host = format!("{}{CLASH_MARK}{}", claims.host, claims.id);
         } else {
             for (other, _) in others {
-                row.succeed(&other);
+                row.succeed(&other, keys.resend);
                 self.table.retire(other);
             }
         }

@@ -282,7 +282,7 @@ impl Sender {
     fn on_answer(&mut self, request: &Request, mut answer: Answer) {
         let (now, member) = (Instant::now(), self.session.route.member().to_owned());
         let (reply, was_held_up) = (answer.take_reply(), self.outbox.state(self.clock.now()).is_held_up);
-        let (later, refused_before) = (request.batches(|at| reply.later.contains(at)), self.outbox.refused().1.batches);
+        let later = request.batches(|at| reply.later.contains(at));
         let reason = plain(answer.reason.as_deref().unwrap_or_default());
         if !later.is_empty() {
             let pause = with_jitter(pause_of(answer.retry_after_seconds.max(1)));
@@ -301,8 +301,10 @@ impl Sender {
         {
             self.outbox.retry_refused();
         }
-        self.outbox.handle_reply(self.clock.now(), &request.sent, &reply);
-        self.note_refusals(&answer, reason, refused_before);
+        if self.outbox.handle_reply(self.clock.now(), &request.sent, &reply) {
+            self.refused_records = self.refused_records.saturating_add(answer.refused);
+        }
+        self.note_refusals(&answer, reason);
         self.session.on_answer(&mut answer, !request.sent.is_empty() || self.outbox.due().is_empty());
         self.sent_bytes += request.bytes as u64;
         self.bytes_max = BYTES_MAX.min(self.bytes_max + request.bytes / 16);
@@ -317,10 +319,9 @@ impl Sender {
         self.times.next_report = now + soon.into_iter().flatten().fold(regular, Duration::min).max(LOOK_PAUSE);
     }
 
-    /// Keeps the reasons for as long as records are refused. Counts no records that were refused before.
-    fn note_refusals(&mut self, answer: &Answer, reason: String, batches_before: u64) {
-        let batches = self.outbox.refused().1.batches;
-        if batches == 0 {
+    /// Keeps the reasons for as long as records are refused.
+    fn note_refusals(&mut self, answer: &Answer, reason: String) {
+        if self.outbox.refused().1.batches == 0 {
             return self.causes.clear();
         }
         if self.refusal.is_empty() && answer.refused > 0 {
@@ -328,9 +329,6 @@ impl Sender {
                 records = answer.refused,
                 "members refuse records, which wait on this host; `logmesh status` says why"
             );
-        }
-        if batches > batches_before {
-            self.refused_records = self.refused_records.saturating_add(answer.refused);
         }
         if answer.refused > 0 {
             self.refusal = reason;

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-use logmesh_protocol::record::{Labels, metadata_pairs, put_metadata};
+use logmesh_protocol::record::{Labels, SAMPLE_RATE, metadata_pairs, put_metadata};
 use logmesh_protocol::varint::take_bytes;
 use regex::Regex;
 
@@ -26,7 +26,7 @@ pub(super) fn keeps(one_in: u32, labels: &Labels, content: &Content<'_>) -> bool
 /// Adds the rate to metadata. It comes first, because a member expects the detected level of a forwarder last.
 pub(super) fn put_rate(metadata: &mut Cow<'_, [u8]>, one_in: u32) {
     let mut marked = Vec::new();
-    put_metadata(&mut marked, RATE, &one_in.to_string());
+    put_metadata(&mut marked, SAMPLE_RATE, &one_in.to_string());
     marked.extend_from_slice(metadata);
     *metadata = marked.into();
 }
@@ -37,7 +37,7 @@ pub(super) fn take_rate(metadata: &mut Cow<'_, [u8]>) -> Option<u32> {
     loop {
         let start = metadata.len() - rest.len();
         let (name, value) = (take_bytes(&mut rest).ok()?, take_bytes(&mut rest).ok()?);
-        if name == RATE.as_bytes() {
+        if name == SAMPLE_RATE.as_bytes() {
             let one_in = str::from_utf8(value).ok()?.parse().ok().filter(|rate| (2..=ONE_IN_MAX).contains(rate))?;
             *metadata = [&metadata[..start], rest].concat().into();
             return Some(one_in);
@@ -93,8 +93,6 @@ static KINDS: LazyLock<[Kind; 2]> = LazyLock::new(|| {
     ]
 });
 
-/// The name of the metadata that says for how many records a kept one stands.
-const RATE: &str = "logmesh_sample_rate";
 /// Maximum records for which a kept one stands.
 pub(super) const ONE_IN_MAX: u32 = 1_000_000;
 /// The length of the header `traceparent` (W3C Trace Context, section 3.2).
@@ -153,7 +151,7 @@ mod tests {
     #[test]
     fn the_rate_is_found_at_any_place() {
         for (value, rate) in [("10", Some(10)), ("1", None), ("secret", None)] {
-            let mut metadata = content(&[("a", "b"), (RATE, value), ("c", "d")], "").metadata;
+            let mut metadata = content(&[("a", "b"), (SAMPLE_RATE, value), ("c", "d")], "").metadata;
             assert_eq!(take_rate(&mut metadata), rate);
             assert_eq!(metadata_pairs(&metadata).len(), if rate.is_some() { 2 } else { 3 });
         }

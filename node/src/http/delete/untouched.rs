@@ -115,11 +115,11 @@ async fn versions(app: &App, rows: &[&Deletion]) -> Option<Untouched> {
 /// Names the copies of replaced objects that no listing of the archive shows.
 async fn unlisted_copies(app: &App) -> Vec<Untouched> {
     let Some(Ok(bucket)) = app.archive.as_ref().map(|archive| archive.bucket()) else { return Vec::new() };
-    let copies =
-        timeout(LISTING_MAX, bucket.with_patience(Patience::QUICK).unlisted_copies()).await.unwrap_or_default();
+    let copies = bucket.with_patience(Patience { timeout: LISTING_MAX, ..Patience::QUICK }).unlisted_copies().await;
     let messages = copies.into_iter().map(|copy| match copy {
         UnlistedCopy::SoftDeleted => SOFT_DELETED,
         UnlistedCopy::Replicated => REPLICATED,
+        UnlistedCopy::Unchecked => UNCHECKED,
     });
     messages.map(|message| found(Place::Versions, message.to_owned())).chain([named(Place::Outside, STORAGE)]).collect()
 }
@@ -141,6 +141,7 @@ const SOFT_DELETED: &str = "The archive is in Google Cloud Storage, whose soft d
                             and up to 90. A node cannot list them; `gcloud storage ls --soft-deleted --recursive` does.";
 const REPLICATED: &str =
     "The bucket of the archive is replicated, and its replicas may keep replaced objects. Delete them there.";
+const UNCHECKED: &str = "The bucket of the archive has not answered whether it is replicated. Ask again later.";
 const UNMATCHED: &str = "A query erases only the entries that it matches. The same text can be in other streams, times, \
                          labels or metadata.";
 const SAVED: &str = "A query leaves its text in the audit trail, and in rules, views, dashboards, silences and the queries of baselines. \

@@ -9,19 +9,19 @@ use crate::seq_set::SeqSet;
 use crate::time::{Instant, Now, TimeRange, Timestamp};
 
 impl Outbox {
-    /// Applies the reply to a request with the batches `sent`.
-    pub fn handle_reply(&mut self, now: Now, sent: &[Sent], reply: &Reply) {
+    /// Applies the reply to a request with the batches `sent`. Returns whether it refuses one that was not refused before.
+    pub fn handle_reply(&mut self, now: Now, sent: &[Sent], reply: &Reply) -> bool {
         let unknown = Details { clock: now.timestamp, ..Details::default() };
         let details = reply.details.as_ref().unwrap_or(&unknown);
         if std::mem::replace(&mut self.is_member_older, reply.details.is_none()) && !self.is_member_older {
             self.retry.0 = self.retry.0.min(Some(now.instant + RETRY_PAUSE_MAX));
         }
         let any = (self.is_member_older && reply.refused > 0).then_some(&Refusal::Whole);
-        let (mut stored, mut taken) = (Batches::new(), Batches::new());
+        let (mut stored, mut taken, mut has_new_refusal) = (Batches::new(), Batches::new(), false);
         for (at, batch) in (0..).zip(sent).filter(|(at, _)| !reply.later.contains(*at)) {
             let refusal = details.refusals.get(&at).or(any).filter(|_| !planted!(RefusedConfirmed));
             match refusal {
-                Some(refusal) => self.on_refusal(now.instant, batch, refusal),
+                Some(refusal) => has_new_refusal |= self.on_refusal(now.instant, batch, refusal),
                 None => _ = taken.entry(batch.segment).or_default().insert(batch.seq),
             }
             if refusal != Some(&Refusal::Whole) {
@@ -37,6 +37,7 @@ impl Outbox {
         self.on_fates(reply);
         self.on_orders(details);
         self.may_repeat = self.may_repeat && !self.due().is_empty();
+        has_new_refusal
     }
 
     /// Notes that a request has no reply. The member may have stored its batches.
@@ -93,10 +94,12 @@ impl Outbox {
         });
     }
 
-    fn on_refusal(&mut self, now: Instant, batch: &Sent, refusal: &Refusal) {
-        let Some(segment) = self.segments.get_mut(&batch.segment) else { return };
+    /// Returns whether the batch was not refused before.
+    fn on_refusal(&mut self, now: Instant, batch: &Sent, refusal: &Refusal) -> bool {
+        let Some(segment) = self.segments.get_mut(&batch.segment) else { return false };
         segment.resting.insert(batch.seq);
-        if segment.marks.refused.insert(batch.seq) {
+        let is_new = segment.marks.refused.insert(batch.seq);
+        if is_new {
             self.unsaved.get_or_insert_default().insert(batch.segment);
         }
         if let Refusal::Records(refused) = refusal {
@@ -113,6 +116,7 @@ impl Outbox {
                 (2 * self.retry.1).clamp(RETRY_PAUSE_MIN, if self.is_member_older { Duration::MAX } else { longest });
             self.retry = (Some(now + pause), pause);
         }
+        is_new
     }
 
     /// Adds a receipt. If there are many, it takes in the one before, which it settles too.

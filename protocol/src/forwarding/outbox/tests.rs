@@ -129,3 +129,15 @@ fn an_order_includes_the_one_that_a_forwarder_has_missed() {
         assert_eq!(outbox.unsent().1.batches, unsent);
     }
 }
+
+#[test]
+fn a_refusal_is_new_although_the_same_reply_ends_another() {
+    let mut outbox = Outbox::new(&BTreeMap::new(), holdings(&[(1, 2)]));
+    let details = Some(Details { refusals: [(0, Refusal::Whole)].into(), ..Details::default() });
+    let refuses_first = Reply { details, refused: 1, ..Reply::default() };
+    for (seqs, is_new) in [(&[0][..], true), (&[0], false), (&[1, 0], true)] {
+        let sent = Vec::from_iter(seqs.iter().map(|seq| outbox.to_send(id(1), *seq)));
+        assert_eq!(outbox.handle_reply(Now::default(), &sent, &refuses_first), is_new, "{seqs:?}");
+        assert_eq!(outbox.refused().1.batches, 1);
+    }
+}

@@ -5,6 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use super::harness::{collecting, create_key, forwarder_plan, members, start_forwarder, url_of, wait_confirmed};
+use super::problems::{wait_arrival, wait_reported};
 use crate::harness::{LONG_TIMEOUT, Mesh, Node, NodePlan, Weight, count, eventually};
 use crate::ingest::collect::host::{Host, wait_count};
 use crate::ingest::collect::journal::{start_journald, write};
@@ -64,6 +65,39 @@ fn a_new_installation_continues_in_the_same_journal_and_reads_another_one_whole(
         assert_count(&mesh, &web, r#"{host="web", app=~"app."}"#, counts);
         assert!(web.terminate().success());
     }
+}
+
+#[test]
+fn a_new_installation_reports_the_records_that_its_predecessor_has_not_sent_again() {
+    let (_turn, mesh) = (Weight::Light.turn(), members(1));
+    let key = create_key(&mesh, &json!({"takes_over": true}));
+    assert!(start_forwarder(forwarder_plan(&mesh, "web", &key)).terminate().success());
+    mesh.client(0).run(&["hosts", "resend", "--since", "1h", "--yes"]);
+    let _web = reinstall(&mesh, forwarder_plan(&mesh, "web", &key));
+    wait_reported(&mesh, "web", "lost");
+    wait_arrival(&mesh, "late");
+    mesh.client(0).run(&["hosts", "discard", "web", "--yes"]);
+    wait_arrival(&mesh, "recent complete");
+}
+
+#[test]
+fn a_new_installation_warns_if_a_member_fails_to_give_its_positions() {
+    let (_turn, mut mesh, host) = (Weight::Light.turn(), members(3), Host::new());
+    let key = create_key(&mesh, &json!({"takes_over": true}));
+    let plan = |mesh: &Mesh| {
+        let plan = collecting(forwarder_plan(mesh, "web", &key), host.path("a.log").as_ref());
+        plan.set("LOGMESH_FORWARD_TO", &url_of(&mesh.nodes[0].plan)).set("LOGMESH_FORWARD_DISCOVER", "false")
+    };
+    host.append("a.log", "one\n");
+    let mut web = start_forwarder(plan(&mesh));
+    assert_count(&mesh, &web, WEB, [1, 1]);
+    assert!(web.terminate().success());
+    host.append("a.log", "two\n");
+    // For some seconds, gossip still takes it for live.
+    mesh.nodes.remove(2).kill9();
+    web = reinstall(&mesh, plan(&mesh));
+    wait_count(&web, WEB, 1);
+    assert!(web.client().run(&["status"]).contains("members may lack its last positions"));
 }
 
 /// Starts a forwarder with an empty data directory, as soon as its name is free.

@@ -102,7 +102,6 @@ fn wait_hosts(mesh: &Mesh, expected: &str) {
     }
 }
 
-/// Starts members that accept the account `logmesh/forwarder`. `forgets` also gives each namespace a tenant.
 #[test]
 fn a_pod_with_an_emptied_directory_repeats_no_line() {
     let (_turn, api) = (Weight::Light.turn(), ApiServer::start());
@@ -117,6 +116,7 @@ fn a_pod_with_an_emptied_directory_repeats_no_line() {
     }
 }
 
+/// Starts members that accept the account `logmesh/forwarder`. `forgets` also gives each namespace a tenant.
 fn members(api: &ApiServer, count: usize, forgets: &str) -> Mesh {
     let settings = [
         ("LOGMESH_KUBERNETES_FORWARDER_ACCOUNT", "logmesh/forwarder"),

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{HOUR_NANOS, MARKER, delete, forms, is_erased, secret_query, wait_status};
+use crate::harness::s3::Fault;
 use crate::harness::webhook::Webhook;
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, S3, SHORT_TIMEOUT, Weight, count, eventually, now_nanos};
 
@@ -179,6 +180,10 @@ fn the_status_names_soft_delete_and_replicas() {
     s3.hide_copies();
     let status = delete(&mesh.nodes[0], "--status", "").unwrap();
     assert!(["erased; see below", "soft delete", "is replicated"].iter().all(|it| status.contains(it)), "{status}");
+    s3.set_fault(Fault::HangAt("GET", "?replication"));
+    let status = delete(&mesh.nodes[0], "--status", "").unwrap();
+    let expected = ["erased; see below", "soft delete", "whether it is replicated"];
+    assert!(expected.iter().all(|it| status.contains(it)), "{status}");
 }
 
 #[test]
