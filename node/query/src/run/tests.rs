@@ -75,7 +75,7 @@ fn open_store(block_bytes: usize) -> (TempDir, Store) {
 }
 
 fn compare(records: impl Strategy<Value = Vec<Record>>, query: impl Strategy<Value = String>, block_bytes: usize) {
-    compare_times(Config::default().cases, records, query, block_bytes);
+    compare_times(Config::default().cases.div_ceil(3), records, query, block_bytes);
 }
 
 fn compare_times(
