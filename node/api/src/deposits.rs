@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use logmesh_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The request of [`PATH`], in JSON.
@@ -25,6 +26,8 @@ pub struct Deposit {
 pub struct RuleCounts {
     /// A random number. A member ignores a repetition.
     pub id: u64,
+    /// The time of the oldest record that each rule has dropped.
+    pub oldest: BTreeMap<String, Timestamp>,
     /// The numbers by the tenant on the forwarder, and by the id of the rule.
     pub records: BTreeMap<String, BTreeMap<String, u64>>,
 }

@@ -33,6 +33,7 @@ pub use self::known::Known;
 use crate::forwarding::Forwarding;
 use crate::rules::Rule;
 use crate::rules::idle::Matches;
+use crate::rules::reach::Reaches;
 
 /// Accepts records for this node. A caller that can pass a refusal on to its sender uses [`Intake::admit`] and
 /// [`Intake::store`]. Other callers use `Intake::store_retrying`.
@@ -40,6 +41,8 @@ pub struct Intake {
     limiter: Arc<Limiter>,
     rules: Arc<Rules>,
     matches: Arc<Matches>,
+    /// How far back the rules have dropped lines.
+    pub reaches: Reaches,
     budget: Budget,
     mesh: Mesh,
     order: Order,
@@ -119,6 +122,7 @@ impl Intake {
             limiter: limiter.clone(),
             rules: Arc::new(Rules::new(vec![limiter.policies()])),
             matches: Arc::default(),
+            reaches: Reaches::default(),
             budget: Budget::new(config.memory().pushes as u64),
             mesh: mesh.clone(),
             order: Order::default(),
@@ -175,8 +179,16 @@ impl Intake {
 
     /// Counts the records that rules have dropped or changed on a forwarder, by the ids of the rules. `tenant` is `None` if it
     /// is unknown.
-    pub fn on_applied_elsewhere(&self, tenant: Option<&str>, records: &BTreeMap<String, u64>) {
+    pub fn on_applied_elsewhere(
+        &self,
+        tenant: Option<&str>,
+        records: &BTreeMap<String, u64>,
+        oldest: &BTreeMap<String, Timestamp>,
+    ) {
         let effects = self.rules.reported(tenant, records);
+        for (id, time) in effects.applied().filter_map(|applied| oldest.get_key_value(&applied.rule.id)) {
+            self.reaches.add(id, *time, Clock::timestamp());
+        }
         tenant.inspect(|tenant| _ = self.rules.count_drops(tenant, &effects));
         effects.count_rules(&self.metrics);
     }
@@ -264,7 +276,9 @@ impl Intake {
         self.forwarding.iter().for_each(|forwarding| forwarding.on_stored());
         effects.matched().for_each(|rule| self.matches.add(&rule.id, now));
         if let Some(forwarding) = &self.forwarding {
-            effects.counts().for_each(|(rule, records)| forwarding.deposits.count(&tenant.name, &rule.id, records));
+            effects.applied().for_each(|applied| forwarding.deposits.count(&tenant.name, applied));
+        } else if effects.applied().filter(|it| self.reaches.add(&it.rule.id, it.oldest, now)).count() > 0 {
+            self.reaches.save(&self.policies).await;
         }
         let dropped = self.rules.count_drops(&tenant.name, &effects);
         Ok(Stored { accepted, dropped, copies, postponed, warnings: effects.report(&tenant, &self.metrics) })

@@ -7,6 +7,7 @@ mod forwarded;
 pub mod idle;
 mod password;
 mod pattern;
+pub mod reach;
 mod sample;
 
 use std::borrow::Cow;
@@ -274,6 +275,8 @@ pub struct Applied {
     pub records: u64,
     /// Whether it drops or samples, and a record has matched.
     pub(crate) has_matched: bool,
+    /// The time of the oldest record that it has dropped, or the latest time.
+    pub(crate) oldest: Timestamp,
 }
 
 /// The rules of one stream, as indexes in its [`Filter`].
@@ -305,7 +308,9 @@ impl<'a> Filter<'a> {
     /// Returns `None` if no rule applies to `tenant`. Redacted records stay within `limits`.
     pub fn new(rules: &[Arc<Rule>], tenant: &str, limits: &'a Limits) -> Option<Self> {
         let own = rules.iter().filter(|rule| rule.definition.tenant.as_ref().is_none_or(|name| name == tenant));
-        let rules: Vec<_> = own.map(|rule| Applied { rule: rule.clone(), records: 0, has_matched: false }).collect();
+        let rules: Vec<_> = own
+            .map(|rule| Applied { rule: rule.clone(), records: 0, has_matched: false, oldest: Timestamp::MAX })
+            .collect();
         let predicates = rules.iter().map(|_| None).collect();
         (!rules.is_empty()).then_some(Self { rules, predicates, limits })
     }
@@ -356,6 +361,7 @@ impl<'a> Filter<'a> {
                 (Some(rate), Some(labels)) if sample::keeps(rate, labels, &content) => one_in = Some(rate),
                 _ => {
                     applied.records += 1;
+                    applied.oldest = applied.oldest.min(content.timestamp);
                     return None;
                 }
             }

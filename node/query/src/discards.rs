@@ -18,7 +18,7 @@ pub struct Discard {
     pub conditions: Option<Conditions>,
     /// Whether it keeps a sample.
     pub samples: bool,
-    /// When it was in force.
+    /// The time of the lines that it can have discarded.
     pub period: TimeRange,
 }
 

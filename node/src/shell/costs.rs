@@ -21,6 +21,7 @@ pub(super) async fn announce(app: &App) -> Outcome {
         }
         sleep(pause).await;
         renew_marks(app).await;
+        app.intake.reaches.save(&app.policies).await;
         let peers = app.seen.borrow().view.peers.len() as u32;
         pause = (2 * pause).min(PAUSE_MAX + PAUSE_PER_PEER * peers);
     }

@@ -35,6 +35,7 @@ fn case(kind: Kind) -> (&'static str, &'static str) {
         Kind::Limit => ("limits set burst 3s --tenant MARKER", "refused restored rewound undone reported"),
         Kind::Rule => ("rules add a --drop --regex MARKER", "refused restored rewound undone reported"),
         Kind::RuleMark => ("rule-matched/a", "reported"),
+        Kind::RuleReach => ("rule-reach/a", "restored reported"),
         Kind::RuleGroup => ("alerts add a {app=`MARKER`} --above 0", "refused restored rewound reported"),
         Kind::Receiver => ("alerts receiver add MARKER --webhook OWN_URL", "refused restored rewound reported"),
         Kind::Silence => ("alerts silence add user=MARKER", "refused restored rewound erased"),

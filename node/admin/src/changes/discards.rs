@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use logmesh_analysis::words::all_streams;
-use logmesh_intake::rules::{Action, Definition, PREFIX};
+use logmesh_intake::rules::{Action, Definition, PREFIX, reach};
 use logmesh_logql::{Expr, LineFilter, LineOp, LinePattern, Stage, parse, parse_selector};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_query::{Conditions, Discard};
@@ -25,19 +25,30 @@ pub fn discards(table: &PolicyTable) -> Vec<Discard> {
     let added = |name: &str, skipped: usize| changes[skipped..].iter().find(|it| it.0 == name).map(|it| it.1.time);
     let present = table.with_prefix(PREFIX).filter_map(|(key, text)| {
         let name = &key[PREFIX.len()..];
-        discard(name, text, TimeRange { start: added(name, 0).unwrap_or(table.row(key)?.version), end: Timestamp::MAX })
+        discard(
+            table,
+            name,
+            text,
+            TimeRange { start: added(name, 0).unwrap_or(table.row(key)?.version), end: Timestamp::MAX },
+        )
     });
     let former = changes.iter().enumerate().filter_map(|(at, (name, record))| {
         // The history rounds its times down.
         let end = record.time.saturating_add(Duration::from_secs(1));
-        discard(name, record.before.as_ref()?, TimeRange { start: added(name, at + 1).unwrap_or(Timestamp::MIN), end })
+        discard(
+            table,
+            name,
+            record.before.as_ref()?,
+            TimeRange { start: added(name, at + 1).unwrap_or(Timestamp::MIN), end },
+        )
     });
     let unknown = history.forgotten_before().map(|end| TimeRange { start: Timestamp::MIN, end });
     let unknown = unknown.map(|period| Discard { tenant: None, conditions: None, samples: true, period });
     present.chain(former).chain(unknown).collect()
 }
 
-fn discard(name: &str, text: &str, period: TimeRange) -> Option<Discard> {
+fn discard(table: &PolicyTable, name: &str, text: &str, mut period: TimeRange) -> Option<Discard> {
+    period.start = period.start.min(reach::of(table, name));
     let definition = serde_json::from_str::<Definition>(text).ok().filter(|it| it.action.drops())?;
     // A warning would confirm a guess at the text of a secret rule.
     let conditions = conditions(&definition).filter(|_| !logmesh_intake::rules::is_secret(name));

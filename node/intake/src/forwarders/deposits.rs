@@ -1,11 +1,11 @@
 //! Takes the deposits of forwarders. Positions stay on the member that has got them, under the name of their host. Other members
 //! read them only when a forwarder with this name starts without positions.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use data_encoding::BASE64;
-use logmesh_api::deposits::{BYTES_MAX, Deposit, Positions};
+use logmesh_api::deposits::{BYTES_MAX, Deposit, Positions, RuleCounts};
 use logmesh_api::hosts::includes;
 use logmesh_collect::inheritance::{SHARD_BYTES_MAX, SHARDS};
 use logmesh_protocol::time::Timestamp;
@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::Forwarders;
 use super::key::{Identity, LIFETIME};
 use super::roster::FORWARDERS_MAX;
+use crate::Intake;
 
 /// The recent deposits on a member.
 #[derive(Default)]
@@ -67,14 +68,14 @@ impl Forwarders {
         Ok(())
     }
 
-    /// Stores the positions of a deposit, and blocks meanwhile. Passes the counts of each tenant to `count`.
+    /// Stores the positions of a deposit, and blocks meanwhile. Passes the effects of rules to the intake.
     /// Returns whether it asks for the positions of a predecessor.
     pub fn deposit(
         &self,
         store: &Store,
         identity: &Identity,
         body: &[u8],
-        count: impl Fn(Option<&str>, &BTreeMap<String, u64>),
+        intake: &Intake,
     ) -> Result<bool, DepositError> {
         let Deposit { mut counts, positions, base, inherits } =
             serde_json::from_slice(body).map_err(|_| DepositError::Malformed)?;
@@ -82,8 +83,9 @@ impl Forwarders {
             bucket.add(RATE, Instant::now(), (body.len() + if inherits { BYTES_MAX / 2 } else { 0 }) as u64);
             counts.take_if(|counts| std::mem::replace(last, counts.id) == counts.id);
         }
-        for (tenant, records) in counts.iter().flat_map(|counts| &counts.records) {
-            count(identity.key.tenant_for(tenant), records);
+        let RuleCounts { records, oldest, .. } = counts.unwrap_or_default();
+        for (tenant, records) in &records {
+            intake.on_applied_elsewhere(identity.key.tenant_for(tenant), records, &oldest);
         }
         if let Some(positions) = positions {
             keep(store, identity, positions, base)?;

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::link::{Call, Failed, Link};
 use super::{Forwarding, Session};
+use crate::rules::Applied;
 
 /// The state that collection, the intake and the sender share with the [`Depositor`].
 #[derive(Default)]
@@ -93,11 +94,12 @@ impl Deposits {
         self.inherited.lock().take()
     }
 
-    /// Counts records that the rule with the id `rule` has dropped or changed.
-    pub(crate) fn count(&self, tenant: &str, rule: &str, records: u64) {
-        let all = &mut self.counts.lock().records;
+    /// Counts records that a rule has dropped or changed.
+    pub(crate) fn count(&self, tenant: &str, Applied { rule, records, oldest, .. }: &Applied) {
+        let RuleCounts { records: all, oldest: times, .. } = &mut *self.counts.lock();
+        times.entry(rule.id.clone()).and_modify(|time| *time = *oldest.min(time)).or_insert(*oldest);
         let tenant = if all.len() < TENANTS_MAX || all.contains_key(tenant) { tenant } else { "" };
-        *all.entry(tenant.to_owned()).or_default().entry(rule.to_owned()).or_default() += records;
+        *all.entry(tenant.to_owned()).or_default().entry(rule.id.clone()).or_default() += records;
         self.changed.notify_one();
     }
 
@@ -179,8 +181,8 @@ impl Depositor {
     /// Returns `None` if there is nothing to send.
     async fn send(&mut self, deposits: &Deposits, member: &Member, is_final: bool) -> Option<Result<(), Failed>> {
         if self.counts.is_none() {
-            let records = std::mem::take(&mut deposits.counts.lock().records);
-            self.counts = (!records.is_empty()).then(|| RuleCounts { id: rand::random(), records });
+            let counts = std::mem::take(&mut *deposits.counts.lock());
+            self.counts = (!counts.records.is_empty()).then(|| RuleCounts { id: rand::random(), ..counts });
         }
         self.deposited.take_if(|(url, ..)| *url != member.url);
         // New positions would replace those of the predecessor.

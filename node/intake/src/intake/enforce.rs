@@ -6,6 +6,7 @@ use std::sync::Arc;
 use logmesh_api::rules::Drops;
 use logmesh_ingest::{Accepted, Limits, Rejected};
 use logmesh_protocol::record::{Labels, metadata_pairs, put_metadata};
+use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::limits::{Limit, Moved, Tenant};
 use logmesh_runtime::metrics::Metrics;
 use logmesh_runtime::policies::PolicyTable;
@@ -100,9 +101,9 @@ impl Effects {
         self.rules.iter().filter(|applied| applied.has_matched).map(|applied| &*applied.rule)
     }
 
-    /// Returns the rules that have dropped or changed records, with the numbers of these.
-    pub(super) fn counts(&self) -> impl Iterator<Item = (&Rule, u64)> {
-        self.rules.iter().filter(|applied| applied.records > 0).map(|applied| (&*applied.rule, applied.records))
+    /// Returns the rules that have dropped or changed records.
+    pub(super) fn applied(&self) -> impl Iterator<Item = &Applied> {
+        self.rules.iter().filter(|applied| applied.records > 0)
     }
 
     /// Adds the effect of each rule to its metric.
@@ -134,7 +135,12 @@ impl Rules {
         let applied = |rule: &Arc<Rule>| {
             let is_foreign = rule.definition.tenant.as_deref().is_some_and(|own| Some(own) != tenant);
             let records = records.get(&rule.id).filter(|_| !is_foreign)?;
-            Some(Applied { rule: rule.clone(), records: REPORTED_MAX.min(*records), has_matched: true })
+            Some(Applied {
+                rule: rule.clone(),
+                records: REPORTED_MAX.min(*records),
+                has_matched: true,
+                oldest: Timestamp::MAX,
+            })
         };
         Effects { rules: self.current().iter().filter_map(applied).collect(), ..Effects::default() }
     }

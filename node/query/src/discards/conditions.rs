@@ -1,9 +1,13 @@
 //! Compares the conditions of a rule with those of a query, without any lines.
 
+mod text;
+
 use logmesh_logql::{
     LabelFilter, LineFilter, LineOp, LinePattern, LogExpr, MatchOp, Matcher, Selector, Stage, StreamMatcher,
 };
 use logmesh_protocol::record::DETECTED_LEVEL;
+
+use self::text::Text;
 
 /// The conditions of a log query or a rule. A line must meet all.
 pub struct Conditions {
@@ -18,8 +22,7 @@ pub struct Conditions {
 type Condition = Vec<Test>;
 
 enum Test {
-    /// The line has this text, which is in lower case.
-    Text(String),
+    Text(Text),
     /// A label or a field has this value.
     Value(String, String),
     Matcher(StreamMatcher),
@@ -71,7 +74,9 @@ impl Conditions {
     fn imply(&self, others: &[Condition]) -> bool {
         others.iter().all(|other| {
             let implies = |own: &Condition, is_content: bool| {
-                own.iter().all(|test| other.iter().any(|wanted| test.implies(wanted, is_content)))
+                let implies = |test: &Test| other.iter().any(|wanted| test.implies(wanted, is_content));
+                // Each alternative of a content is asked for.
+                if is_content { own.iter().any(implies) } else { own.iter().all(implies) }
             };
             self.sources.iter().any(|own| implies(own, false)) || self.contents.iter().any(|own| implies(own, true))
         })
@@ -82,25 +87,23 @@ impl Test {
     /// The value of a field that `is_content` is also a text of the line.
     fn implies(&self, other: &Self, is_content: bool) -> bool {
         match (self, other) {
-            (Self::Text(text), Self::Text(part)) => has_words(text, part),
-            (Self::Value(_, value), Self::Text(part)) => is_content && has_words(&value.to_lowercase(), part),
+            (Self::Text(text), Self::Text(part)) => text.meets(part),
+            (Self::Value(_, value), Self::Text(part)) => is_content && part.finds(&value.to_lowercase()),
             (Self::Value(name, value), Self::Value(other, wanted)) => {
                 name == other && value.eq_ignore_ascii_case(wanted)
             }
             (Self::Value(name, value), Self::Matcher(matcher)) => {
                 matcher.decide(|other| (other == name).then_some(value.as_str())) == Some(true)
             }
+            (Self::Matcher(own), Self::Text(part)) => {
+                let regexes = own.selector().matchers.iter().filter(|it| is_content && it.op == MatchOp::Match);
+                regexes.filter_map(|it| Text::of(LineOp::Match, &it.value)).any(|text| text.meets(part))
+            }
             (Self::Matcher(own), Self::Matcher(other)) => own.selector() == other.selector(),
             (Self::Other(own), Self::Other(other)) => own == other,
             (Self::Text(_) | Self::Value(..) | Self::Matcher(_) | Self::Other(_), _) => false,
         }
     }
-}
-
-fn has_words(text: &str, part: &str) -> bool {
-    text.match_indices(part).any(|(at, _)| {
-        !text[..at].ends_with(char::is_alphanumeric) && !text[at + part.len()..].starts_with(char::is_alphanumeric)
-    })
 }
 
 fn is_about(condition: &Condition, names: &[&str]) -> bool {
@@ -150,19 +153,16 @@ fn of_matcher(matcher: &Matcher) -> Condition {
 }
 
 fn of_line(filter: &LineFilter) -> Condition {
-    let texts = |pattern: &LinePattern| {
+    let test = |pattern: &LinePattern| {
         let LinePattern::Text(text) = pattern else { return None };
-        let (text, test) = (text.trim_start_matches("(?i)"), |text: &str| Test::Text(text.to_lowercase()));
-        match filter.op {
-            LineOp::Contains | LineOp::Words => Some(vec![test(text.trim_matches('*'))]),
-            LineOp::Match => is_list(text).then(|| text.split('|').map(test).collect()),
-            LineOp::Pattern | LineOp::NotContains | LineOp::NotMatch | LineOp::NotPattern | LineOp::NotWords => None,
-        }
+        Text::of(filter.op, text).map(Test::Text)
     };
-    match filter.alternatives.iter().map(texts).collect::<Option<Vec<_>>>() {
-        Some(all) => all.into_iter().flatten().collect(),
-        None => vec![Test::Other(format!("{filter:?}"))],
-    }
+    filter
+        .alternatives
+        .iter()
+        .map(test)
+        .collect::<Option<_>>()
+        .unwrap_or_else(|| vec![Test::Other(format!("{filter:?}"))])
 }
 
 /// Tells whether a regular expression is a list of plain texts.
@@ -191,6 +191,17 @@ mod tests {
             ("{app=`a`} |~ `upstream timeout`", "ALL |* `timeout`", true),
             ("{app=`a`} |* `timeout`", "{app=`b`} |* `timeout`", false),
             ("ALL |* `time`", "ALL |* `timeout`", false),
+            ("ALL |* `ping`", r"ALL |~ `^ping \d+ (ok|lost)$`", true),
+            ("ALL |* `ping`", "ALL |~ `[Pp].ng`", true),
+            ("ALL |* `ping`", "ALL |> `<_> ping <_>`", true),
+            ("ALL |* `ping`", "ALL |= `pin`", true),
+            ("ALL |* `ping`", "ALL |= `ping` or `login` |= `web`", true),
+            ("ALL |* `ping`", "ALL | logfmt | event=~`ping.*`", true),
+            ("ALL |* `ping`", "ALL |~ `^shipping.*`", false),
+            ("ALL |* `ping`", "ALL !~ `^ping`", false),
+            ("ALL |~ `GET /(health|ready)z?`", "ALL |* `readyz`", true),
+            ("ALL |~ `^ping$`", "ALL |* `pi*`", true),
+            ("ALL |~ `(?P<card>)`", "ALL |* `ping`", false),
             ("ALL |* `api`", "{app=`api`}", false),
             ("ALL | detected_level=~`debug|trace`", "{app=`a`} | logfmt | level=`debug`", true),
             ("ALL |* `ping` | detected_level=`info`", "ALL | detected_level=`info`", false),

@@ -36,6 +36,7 @@ kinds! {
     Limit: "limit/", SETTING, Rewound("limits"), Reported, Refused, History;
     Rule: "rule/", "a rule of `logmesh rules`", Rewound("rules"), Reported, Refused, History;
     RuleMark: "rule-matched/", SETTING, Skipped, Reported, Allowed, Never;
+    RuleReach: "rule-reach/", SETTING, Merged("times of dropped lines"), Reported, Allowed, Never;
     RuleGroup: "rule-group/", "a group of alerting rules", Rewound("groups of alerting rules"), Reported, Refused, Never;
     Receiver: "receiver/", "a receiver", Rewound("receivers"), Reported, Refused, Never;
     Silence: "silence/", "a silence", Rewound("silences"), Blanked(&["/matchers", "/comment"]), UntilSilenceEnds, Never;
