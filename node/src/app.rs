@@ -17,7 +17,6 @@ use logmesh_alerts::Alerts;
 use logmesh_alerts::watchdog::Trends;
 use logmesh_api::status::Usage;
 use logmesh_intake::Intake;
-use logmesh_intake::forwarders::Forwarders;
 use logmesh_intake::forwarding::Forwarding;
 use logmesh_query::Feed;
 use logmesh_runtime::limits::Limiter;
@@ -44,8 +43,6 @@ pub(crate) struct App {
     pub(crate) limiter: Arc<Limiter>,
     /// Limits and stores records from outside.
     pub(crate) intake: Arc<Intake>,
-    /// The hosts that send their logs without being members.
-    pub(crate) forwarders: Forwarders,
     pub(crate) state: Arc<watch::Sender<NodeState>>,
     pub(crate) lifecycle: Lifecycle,
     /// Limits the number of tails.

@@ -5,6 +5,7 @@
 //! A forwarder must never delete a record that members have not confirmed, unless an operator says so.
 
 mod checkpoint;
+mod confirmations;
 mod lineage;
 mod message;
 mod outbox;
@@ -13,6 +14,7 @@ mod roster;
 mod row;
 
 pub use self::checkpoint::{Batches, Checkpoint};
+pub use self::confirmations::Confirmations;
 pub use self::lineage::Lineage;
 pub use self::message::{Details, Fate, Inquiry, Refusal, Reply, Report, Resend, fit_problems};
 pub use self::outbox::{Amount, Holdings, LOST_KEY, Outbox, SETTINGS_PREFIX, Sent};

@@ -83,6 +83,8 @@ pub(crate) struct Forwarders {
     has_skew: bool,
     /// The copies of a confirmed record: one if the mesh has ever had one copy, or one member that holds any.
     copies_min: usize,
+    /// The time to which a member believes that an intact mesh was rolled back.
+    false_rollback: Option<Timestamp>,
 }
 
 #[derive(Clone, Default)]
@@ -127,6 +129,7 @@ impl Forwarders {
             ticks: 0,
             has_skew: false,
             copies_min: 2,
+            false_rollback: None,
         }
     }
 

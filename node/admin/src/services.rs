@@ -4,6 +4,7 @@ pub mod transfers;
 
 use std::sync::Arc;
 
+use logmesh_intake::forwarders::Forwarders;
 use logmesh_protocol::id::NodeId;
 use logmesh_query::archive::Archive;
 use logmesh_query::{Deleted, QueryService};
@@ -43,6 +44,8 @@ pub struct Services {
     pub join: watch::Receiver<Join>,
     pub net: Arc<logmesh_net::Net>,
     pub gossip: Arc<logmesh_gossip::Gossip>,
+    /// The hosts that send their logs without being members.
+    pub forwarders: Forwarders,
     /// Limits backups and restores.
     pub transfers: Transfers,
     /// The deletions that this node applies.

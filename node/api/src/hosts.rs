@@ -184,7 +184,7 @@ pub const COLLECTION: &str = "collection";
 /// The kind under which a forwarder reports lines that may count twice. Members show it as a note, because it has no remedy.
 pub const REPEATS: &str = "repeats";
 /// The problem of a restored mesh until an operator has decided.
-pub const RESTORED: &str = "the mesh was restored, and lacks what forwarders sent after the backup. Repeat the later \
+pub const RESTORED: &str = "the mesh was restored or rolled back, and lacks what forwarders sent in between. Repeat the later \
     erasures and revocations, and then run `logmesh hosts resend`";
 /// The reason why `strict=forwarders` refuses an answer although no forwarder is late.
 pub const RECENT: &str = "the time range ends after the latest reports of forwarders; ask again soon with the same end";

@@ -206,7 +206,10 @@ impl Restore {
         report.notes.iter().filter(|note| !preview.notes.contains(note)).for_each(|note| warn(&printable(note)));
         // An archive can lack the hours before its newest one.
         let time = chosen.began.or_else(|| Some(windows().max()?.start().saturating_sub(ARCHIVE_LAG)));
-        if request.has_policies && !self.drill && link.insist(|link| link.note_backup(time.unwrap_or_default()))? {
+        if request.has_policies
+            && !self.drill
+            && link.insist(|link| link.note_backup(time.unwrap_or_default(), &chosen.state))?
+        {
             warn(RESTORED);
         }
         Ok(Some(report))

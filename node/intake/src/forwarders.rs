@@ -14,8 +14,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread::available_parallelism;
 
 use logmesh_api::forwarding::Contact;
-use logmesh_protocol::forwarding::{Fate, Inquiry, Receipts};
+use logmesh_protocol::forwarding::{Confirmations, Fate, Inquiry, Receipts};
 use logmesh_protocol::id::NodeId;
+use logmesh_runtime::clock::Clock;
 use logmesh_runtime::config::Config;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_runtime::policies::Policies;
@@ -45,6 +46,11 @@ pub struct Forwarders {
     deposits: deposits::Deposits,
     keys: Mutex<Arc<Keys>>,
     pub receipts: Arc<Mutex<Receipts>>,
+    pub confirmations: Mutex<Confirmations>,
+    /// The clock of `confirmations`.
+    pub clock: Clock,
+    /// Held while `confirmations` is saved.
+    saving: tokio::sync::Mutex<()>,
 }
 
 impl Forwarders {
@@ -61,6 +67,9 @@ impl Forwarders {
             deposits: deposits::Deposits::default(),
             keys: Mutex::default(),
             receipts: Arc::default(),
+            confirmations: Mutex::default(),
+            clock: Clock::start(),
+            saving: tokio::sync::Mutex::default(),
         }
     }
 
@@ -75,10 +84,27 @@ impl Forwarders {
         cached.clone()
     }
 
-    /// Reads the receipts of earlier runs. Without them, forwarders only send some batches again.
+    /// Reads the receipts and the confirmations of earlier runs. Without them, forwarders send some batches again.
     pub fn read_receipts(&self, store: &Store) {
         let saved = store.setting(RECEIPTS_KEY).ok().flatten().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         *self.receipts.lock() = Receipts::new(self.run.clone(), saved.unwrap_or_default());
+        let saved =
+            store.setting(CONFIRMATIONS_KEY).ok().flatten().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        *self.confirmations.lock() = Confirmations::begin(saved.unwrap_or_default(), Clock::timestamp());
+    }
+
+    /// Saves the confirmations if they have changed. Returns whether all earlier changes are durable. Must not be cancelled.
+    pub async fn save_confirmations(&self, store: &Store) -> bool {
+        let (_saving, (reply, saved)) = (self.saving.lock().await, oneshot::channel());
+        if !std::mem::take(&mut self.confirmations.lock().must_save) {
+            return true;
+        }
+        let changes =
+            vec![(CONFIRMATIONS_KEY.to_owned(), serde_json::to_vec(&*self.confirmations.lock()).unwrap_or_default())];
+        store.commit_with(Commit::Append(Vec::new()), changes.into(), Box::new(|done| _ = reply.send(done.is_ok())));
+        let is_saved = saved.await == Ok(true);
+        self.confirmations.lock().must_save |= !is_saved;
+        is_saved
     }
 
     /// Saves the receipts, so that they outlive this run.
@@ -106,5 +132,6 @@ impl Forwarders {
 
 /// The key of the receipts in the store.
 const RECEIPTS_KEY: &str = "receipts";
+const CONFIRMATIONS_KEY: &str = "confirmations";
 /// The gossip fact of a member that exchanges the rows of forwarders.
 pub const FACT: &str = "forwarders";

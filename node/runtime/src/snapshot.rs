@@ -22,6 +22,8 @@ pub struct Snapshot {
     pub policies: PolicyTable,
     /// The mesh-wide settings, including the configured ones.
     pub settings: MeshSettings,
+    /// The forwarders that a restored mesh must expect. Each has a line with its id, its key and its name.
+    pub forwarders: Vec<String>,
 }
 
 /// The last part of the name of a snapshot or a manifest: `TIME-HASH`. Names sort by time.
@@ -41,7 +43,7 @@ impl Snapshot {
     /// Returns the state of a node. Returns `None` while the node has lost its deletions.
     pub fn of(replica: &Replica, settings: MeshSettings) -> Option<Self> {
         let (deletions, policies) = (replica.deletions().clone(), PolicyTable::clone(replica.policies()));
-        replica.knows_deletions().then_some(Self { deletions, policies, settings })
+        replica.knows_deletions().then_some(Self { deletions, policies, settings, forwarders: Vec::new() })
     }
 
     /// Returns the bytes. Equal snapshots have equal bytes.
@@ -50,6 +52,11 @@ impl Snapshot {
         put_bytes(&mut out, &self.deletions.encode());
         put_bytes(&mut out, self.settings.to_string().as_bytes());
         self.policies.rows().for_each(|row| put_bytes(&mut out, &codec::encode(VERSION, row)));
+        // Older releases pass expired policies on, but do not restore them.
+        for (at, lines) in self.forwarders.chunks(FORWARDERS_PER_ROW).enumerate() {
+            let row = PolicyRow::new(format!("{FORWARDER_ROWS}{at:04}"), lines.join("\n"));
+            put_bytes(&mut out, &codec::encode(VERSION, &PolicyRow { expires: Timestamp::default(), ..row }));
+        }
         out
     }
 
@@ -72,17 +79,22 @@ impl Snapshot {
         self.deletions.merge(later.deletions.rows().cloned());
         self.policies.merge(later.policies.rows().cloned());
         later.settings.merge(&self.settings);
-        self.settings = later.settings;
+        (self.settings, self.forwarders) = (later.settings, later.forwarders);
     }
 
     fn take(mut input: &[u8]) -> Option<Self> {
         let deletions = DeletionTable::decode(take_bytes(&mut input).ok()?).ok()?;
         let settings = take_str(&mut input).ok()?.parse().ok()?;
-        let mut policies = PolicyTable::default();
+        let (mut policies, mut forwarders) = (PolicyTable::default(), Vec::new());
         while !input.is_empty() {
-            policies.merge([codec::decode::<PolicyRow>(VERSION, take_bytes(&mut input).ok()?).ok()?]);
+            let row: PolicyRow = codec::decode(VERSION, take_bytes(&mut input).ok()?).ok()?;
+            if row.key.starts_with(FORWARDER_ROWS) {
+                forwarders.extend(row.value?.lines().map(str::to_owned));
+            } else {
+                policies.merge([row]);
+            }
         }
-        Some(Self { deletions, policies, settings })
+        Some(Self { deletions, policies, settings, forwarders })
     }
 }
 
@@ -151,6 +163,9 @@ pub enum SnapshotError {
 
 /// The beginning of the names of snapshots.
 pub const PREFIX: &str = "v1/state/";
+const FORWARDER_ROWS: &str = "roster/";
+/// Keeps a row below the size limit of a policy.
+const FORWARDERS_PER_ROW: usize = 128;
 const MILLISECOND_NANOS: i64 = 1_000_000;
 const VERSION: u8 = 1;
 

@@ -82,20 +82,23 @@ impl App {
     pub(crate) fn publish_lateness(&self, keys: &Keys) {
         let (now, patience) = (Clock::timestamp(), self.patience());
         let (mut late, mut by_key) = (Vec::new(), HashMap::new());
-        for row in self.forwarders.roster.lock().rows() {
+        let roster = self.forwarders.roster.lock();
+        let gone = roster.table.abandoned(keys.resend).map(|(row, loss)| (row, Some(loss)));
+        for (row, loss) in roster.rows().map(|row| (row, None)).chain(gone) {
             let Some(key) = keys.of_credential(&row.key, &row.id) else { continue };
             let watch = keys.watch(key, now, patience);
-            if let Some(until) = row.awaited_from(&watch) {
+            if let Some(until) = row.awaited_from(&watch).filter(|_| loss.is_none()) {
                 let (_, least) = by_key.entry(&key.terms.id).or_insert((key, Timestamp::MAX));
                 *least = until.min(*least);
             }
-            let lacks = Vec::from_iter(row.lacks(&watch));
+            let lacks = loss.map_or_else(|| row.lacks(&watch).collect(), |loss| vec![loss]);
             if let Some(included_until) = lacks.iter().map(|lack| lack.included_until).min() {
                 let stamps = Identity { claims: claims_of(row), key: key.clone() }.stamps();
                 let (host, tenants) = (row.host.clone(), key.terms.tenants.clone());
                 late.push(LateForwarder { host, tenants, stamps, included_until, lacks });
             }
         }
+        drop(roster);
         let mut live_until = BTreeMap::new();
         for (key, until) in by_key.into_values() {
             for tenant in &key.terms.tenants {
@@ -105,8 +108,9 @@ impl App {
         }
         late.sort_unstable_by(|one, other| (one.included_until, &one.host).cmp(&(other.included_until, &other.host)));
         let restored = keys.resend.filter(|order| !order.is_agreed).map(|order| order.until());
-        let lateness =
-            Lateness { is_current: self.forwarders.is_current.load(Ordering::Relaxed), late, restored, live_until };
+        let is_current =
+            self.forwarders.is_current.load(Ordering::Relaxed) && !self.forwarders.confirmations.lock().is_judging();
+        let lateness = Lateness { is_current, late, restored, live_until };
         self.queries.set_horizon(if keys.by_id.is_empty() { Horizon::Members } else { Horizon::Forwarders(lateness) });
     }
 }

@@ -78,9 +78,13 @@ pub(super) async fn batches(State(app): State<SharedApp>, request: Request) -> R
     let (packed, identity) = (packed.into_iter().map(|batch| body.slice_ref(batch)).collect(), turn.identity.clone());
     apply(&app, &identity, &report, began);
     // A forwarder that hangs up must not escape its limits, so this runs to its end.
-    let outcome = tokio::spawn(turn.store(report.clone(), packed, share)).await.map_err(|_| IntakeError::Bug)??;
+    let (own, stored) = (app.clone(), turn.store(report.clone(), packed, share));
+    let taken = app.forwarders.confirmations.lock().issue(app.forwarders.clock.now());
+    let both = tokio::spawn(async move { tokio::join!(stored, own.forwarders.save_confirmations(&own.store)) });
+    let (outcome, is_saved) = both.await.map_err(|_| IntakeError::Bug)?;
+    let outcome = outcome?;
     let receipt = outcome.has_one_copy.then(|| app.forwarders.receipts.lock().issue());
-    Ok(Json(outcome.add_to(answer(&app, &identity, &report, receipt).await)))
+    Ok(Json(outcome.add_to(answer(&app, &identity, &report, receipt).await, is_saved.then_some(taken))))
 }
 
 /// Returns the tokens of a node that accepts forwarders, or why it accepts none.
@@ -209,6 +213,7 @@ async fn take_key(app: &App, parts: &Parts, key: &Key, claims: &Claims) -> Resul
 }
 
 fn apply(app: &App, identity: &Identity, report: &Report, began: Timestamp) {
+    app.forwarders.confirmations.lock().on_report(app.forwarders.clock.now().instant, report.taken);
     let mut roster = app.forwarders.roster.lock();
     roster.update(&identity.claims, Clock::timestamp(), |row| row.apply(report, began));
     roster.table.on_report(&identity.claims.id, report);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use axum::Json;
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use logmesh_api::hosts::{Host, HostState, ListedKey, Resending, Role};
@@ -72,13 +73,14 @@ pub(super) async fn discard(State(app): State<SharedApp>, caller: Caller, uri: U
     Ok(Json(host))
 }
 
-/// `POST /logmesh/v1/hosts/resend`
-pub(super) async fn resend(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Resending>, Refused> {
+/// `POST /logmesh/v1/hosts/resend`. With `backup`, the body has the forwarders of that backup.
+pub(super) async fn resend(State(app): State<SharedApp>, uri: Uri, body: Body) -> Result<Json<Resending>, Refused> {
+    let expected = read_form(body, EXPECTED_BYTES_MAX).await?;
     let params = Params::read_known(&uri, &["since", "skip", "backup", "dry_run"])?;
     let (keys, at, skips) = (app.forwarders.keys(&app.policies), Clock::timestamp(), params.flag("skip")?);
     let order = match (params.timestamp("backup")?, params.duration("since")?) {
         (Some(backup), _) => {
-            // Backups have no roster, so a mesh that knew a forwarder back then has not lost its stores.
+            // A mesh that knew a forwarder back then has not lost its stores.
             let has_survived = app.forwarders.roster.lock().table.all().any(|row| row.since < backup);
             (!keys.by_id.is_empty() && !has_survived).then(|| Resend::new(backup, at, keys.resend))
         }
@@ -90,6 +92,7 @@ pub(super) async fn resend(State(app): State<SharedApp>, uri: Uri) -> Result<Jso
     match order.filter(|_| !is_dry_run) {
         Some(_) if skips => app.policies.remove(RESEND_ROW).await?,
         Some(order) => {
+            app.forwarders.roster.lock().expect(&keys, &String::from_utf8_lossy(&expected), at, app.patience());
             let expires = order.is_agreed.then(|| at.saturating_add(LIFETIME));
             app.policies.put(RESEND_ROW, serde_json::json!(order).to_string(), expires).await?;
         }
@@ -207,6 +210,8 @@ fn only<T>(mut found: Vec<T>, id: impl Fn(&T) -> &String, noun: &str, advice: &s
     found.pop().ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, format!("no {noun} has this name or id; {advice}")))
 }
 
+/// Suffices for the names of all forwarders.
+const EXPECTED_BYTES_MAX: usize = 16 << 20;
 const TERMS_BYTES_MAX: usize = 16 << 10;
 /// Maximum members whose addresses and certificates come with a key. Forwarders learn of others later.
 const CERTIFICATES_MAX: usize = 3;

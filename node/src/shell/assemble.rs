@@ -104,7 +104,6 @@ pub(super) fn assemble(components: Components) -> Assembled {
         certificates: components.certificates,
         intake: Arc::new(intake.with_forwarding(forwarding.clone())),
         forwarding,
-        forwarders: Forwarders::new(&config),
         limiter,
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
         alerts: super::alerts::assemble(&config, &policies, &metrics, &queries, history),
@@ -113,6 +112,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
         feed,
         usage: watch::Sender::default(),
         services: Arc::new(Services {
+            forwarders: Forwarders::new(&config),
             node,
             queries,
             archive,

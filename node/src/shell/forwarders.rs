@@ -9,9 +9,9 @@ use futures::FutureExt;
 use logmesh_api::forwarding::Contact;
 use logmesh_api::status::MemberState;
 use logmesh_intake::forwarders::FACT;
-use logmesh_intake::forwarders::key::CLUSTER_KEY;
+use logmesh_intake::forwarders::key::{CLUSTER_KEY, RESEND_ROW};
 use logmesh_net::IncomingRequest;
-use logmesh_protocol::forwarding::{FORWARDERS_MAX, Fate, Row};
+use logmesh_protocol::forwarding::{Confirmations, FORWARDERS_MAX, Fate, Resend, Row};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::time::{self, Timestamp};
 use logmesh_runtime::clock::Clock;
@@ -41,6 +41,7 @@ struct Changes {
     contact: Option<Contact>,
     rows: Vec<Row>,
     receipts: Vec<Fate>,
+    confirmations: Confirmations,
 }
 
 /// Starts the job on a member.
@@ -82,6 +83,7 @@ async fn run(app: &SharedApp) -> Outcome {
         if !keys.by_id.is_empty() {
             app.forwarders.judge(&app.mesh, Vec::new()).await;
             exchange(app, &mut cursors, now).await?;
+            find_rollback(app).await?;
         }
         let (shared, is_due) = (app.clone(), saved.elapsed() >= SAVE_EVERY);
         if spawn_blocking(move || digest(&shared, certain, is_due)).await? {
@@ -107,7 +109,8 @@ pub(super) async fn answer(app: SharedApp, IncomingRequest { body, reply, .. }: 
         let (rows, stamp) =
             app.forwarders.roster.lock().table.changes(if asked.run == run { asked.stamp } else { 0 }, ROWS_MAX);
         let receipts = app.forwarders.receipts.lock().list();
-        serde_json::to_vec(&Changes { cursor: Cursor { run, stamp }, contact: app.own_contact(), rows, receipts }).ok()
+        let (cursor, confirmations) = (Cursor { run, stamp }, app.forwarders.confirmations.lock().clone());
+        serde_json::to_vec(&Changes { cursor, contact: app.own_contact(), rows, receipts, confirmations }).ok()
     });
     if let Ok(Some(changes)) = changes.await
         && reply.send(changes.into()).await.is_ok()
@@ -149,14 +152,33 @@ async fn exchange(app: &App, cursors: &mut BTreeMap<NodeId, Cursor>, now: time::
     Ok(())
 }
 
+/// Makes answers warn as after a restore, if forwarders have confirmations that no member knows.
+async fn find_rollback(app: &App) -> Outcome {
+    let others =
+        app.mesh.ask(|replica, _| Confirmations::others(replica)).await.ok_or_else(Failure::no_state_machine)?;
+    let mut order = app.forwarders.keys(&app.policies).resend;
+    let lost = app.forwarders.confirmations.lock().judge(&others, order);
+    if let Some(since) = lost {
+        warn!(%since, "all members have forgotten records that they had confirmed to forwarders");
+        order = Some(Resend::new(since, Clock::timestamp(), order));
+        if app.policies.put(RESEND_ROW, serde_json::json!(order).to_string(), None).await.is_ok() {
+            app.forwarders.confirmations.lock().judge(&others, order);
+        }
+    }
+    app.forwarders.save_confirmations(&app.store).await;
+    Ok(())
+}
+
 /// Merges all changes of a peer. Returns the new cursor, or `None` if it has not answered.
 async fn pull(app: &App, node: NodeId, mut cursor: Cursor, asked: time::Instant) -> Option<Cursor> {
     for _ in 0..=2 * FORWARDERS_MAX / ROWS_MAX {
         let request = [&[TAG], &serde_json::to_vec(&cursor).ok()?[..]].concat();
+        let began = app.forwarders.clock.now().instant;
         let piece = timeout(ANSWER_TIMEOUT, app.net.ask(node, request.into())).await.ok()??;
-        let Changes { cursor: next, contact, rows, receipts } = serde_json::from_slice(&piece).ok()?;
+        let Changes { cursor: next, contact, rows, receipts, confirmations } = serde_json::from_slice(&piece).ok()?;
         set_contact(app, node, contact);
         app.forwarders.receipts.lock().learn(node, asked, receipts);
+        app.forwarders.confirmations.lock().learn(node, began, &confirmations);
         let (keys, is_last) = (app.forwarders.keys(&app.policies), rows.len() < ROWS_MAX);
         let mut roster = app.forwarders.roster.lock();
         rows.into_iter().filter(|row| keys.term(row).is_some()).for_each(|row| roster.table.merge(row));

@@ -46,6 +46,8 @@ pub struct Report {
     pub may_repeat: bool,
     /// The [`Resend::at`] of the latest order that it has taken.
     pub resent: Option<Timestamp>,
+    /// The latest [`Details::taken`] that it has received.
+    pub taken: Option<Timestamp>,
     /// The index of the first batch that it sends on such an order.
     pub first_resent: Option<usize>,
     /// The digest of the terms that it knows.
@@ -94,6 +96,8 @@ pub struct Details {
     pub clock: Timestamp,
     /// Number of records that it has taken.
     pub records: u64,
+    /// In a reply to batches, a time from its [`Confirmations`](super::Confirmations).
+    pub taken: Option<Timestamp>,
     /// The batches with refused records, by their indexes.
     pub refusals: BTreeMap<u32, Refusal>,
     /// The answers to the inquiries. An inquiry gets none if its member is away.

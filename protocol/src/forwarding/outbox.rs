@@ -28,6 +28,8 @@ pub struct Outbox {
     common: Common,
     /// Number of batches that have ever vanished before members had them.
     lost: u64,
+    /// See [`Report::taken`].
+    taken: Option<Timestamp>,
     /// The segments that differ from the saved ones. `None` if everything is saved.
     unsaved: Option<BTreeSet<SegmentId>>,
     started: Instant,
@@ -220,6 +222,7 @@ impl Outbox {
             lost: self.common.lost,
             has_receipts: !self.common.receipts.is_empty(),
             resent: self.common.resent,
+            taken: self.taken,
             ..Report::default()
         }
     }

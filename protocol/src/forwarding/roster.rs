@@ -1,10 +1,10 @@
 //! The rows of all forwarders that a member knows: their exchange, and when they are forgotten.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::message::{Details, Report, Resend};
-use super::row::{Row, between};
+use super::row::{Lack, Row, between};
 use crate::time::Timestamp;
 
 /// All forwarders that a member knows.
@@ -32,6 +32,16 @@ impl Roster {
     /// Returns the rows that are not forgotten.
     pub fn rows(&self) -> impl Iterator<Item = &Row> {
         self.entries.values().filter(|entry| !entry.is_forgotten).map(|entry| &entry.row)
+    }
+
+    /// Returns the forgotten forwarders that are known to have lost records, unless a successor has taken these losses.
+    pub fn abandoned(&self, resend: Option<Resend>) -> impl Iterator<Item = (&Row, Lack)> {
+        let succeeded = BTreeSet::from_iter(self.all().filter_map(|row| row.replaces.as_ref()));
+        let gone = self.entries.values().filter(|it| it.is_forgotten || it.row.is_replaced).map(|entry| &entry.row);
+        gone.filter(move |row| !(row.is_replaced && succeeded.contains(&row.id))).filter_map(move |row| {
+            let order = resend.filter(|order| order.is_agreed && order.since <= row.heard().max(row.since));
+            Some((row, Lack::lost(row.abandoned(order)?)))
+        })
     }
 
     /// Returns all rows.

@@ -191,15 +191,25 @@ impl Row {
 
     /// Takes the name of another forwarder, together with the losses that it is known to leave.
     pub fn succeed(&mut self, other: &Self, resend: Option<Resend>) {
-        let held_up = TimeRange {
-            start: other.included_until().unwrap_or_default(),
-            end: self.heard().saturating_add(DATED_AHEAD),
-        };
-        let unsent = resend.filter(|order| other.owes(order));
-        let unsent = unsent.map(|order| TimeRange { start: Timestamp::default(), end: order.until() });
-        let losses = [other.findings.gap.map(|(_, range)| range), other.is_held_up.then_some(held_up), unsent];
-        losses.into_iter().flatten().for_each(|range| self.note_loss(range));
+        other.abandoned(resend).inspect(|range| self.note_loss(*range));
         self.replaces = Some(other.id.clone());
+    }
+
+    /// Returns the time of the records that are known to be lost if it never reports again.
+    pub(super) fn abandoned(&self, resend: Option<Resend>) -> Option<TimeRange> {
+        let clock = self.clocks().map_or(self.heard(), |[own, _]| own.max(self.heard()));
+        let held =
+            TimeRange { start: self.included_until().unwrap_or_default(), end: clock.saturating_add(DATED_AHEAD) };
+        let has_backlog =
+            self.unsent_bytes > 0 && between(self.caught_up.unwrap_or(self.since), self.heard()) > BACKLOG_MIN;
+        let is_given_up = self.findings.discarded >= Some(self.sighting.map_or(self.contact, |it| it.contact));
+        let held = ((self.is_held_up || has_backlog) && !is_given_up).then_some(held);
+        let unsent = resend.filter(|order| self.owes(order));
+        let unsent = unsent.map(|order| TimeRange { start: Timestamp::default(), end: order.until() });
+        [self.findings.gap.map(|(_, range)| range), held, unsent]
+            .into_iter()
+            .flatten()
+            .reduce(|all, it| hull(all, Some(it)))
     }
 
     /// Tells whether it has neither taken this order, nor been released from it.
@@ -276,7 +286,7 @@ impl Row {
                 .resend
                 .filter(|it| it.is_agreed && self.owes(it))
                 .map(|order| lack(None, order.until(), Cause::Restored)),
-            self.findings.gap.map(|(_, it)| lack(Some(it.start).filter(|time| !is_default(time)), it.end, Cause::Lost)),
+            self.findings.gap.map(|(_, it)| Lack::lost(it)),
         ];
         all.into_iter().flatten()
     }
@@ -323,6 +333,12 @@ impl Row {
     }
 }
 
+impl Lack {
+    pub(super) fn lost(TimeRange { start, end }: TimeRange) -> Self {
+        Self { included_until: Some(start).filter(|time| !is_default(time)), end, cause: Cause::Lost }
+    }
+}
+
 impl Findings {
     fn merge(&mut self, other: Self) {
         let discarded = self.discarded.max(other.discarded);
@@ -353,6 +369,8 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 /// Precedes the id in the name of a forwarder that has asked for a name in use.
 pub const CLASH_MARK: char = '~';
+/// The lag from which unsent records are more than those of the last request.
+const BACKLOG_MIN: Duration = Duration::from_mins(1);
 /// The time constant of the rates.
 const RATE_SECONDS: f64 = 30.0;
 const VERSION_CHARS_MAX: usize = 32;

@@ -52,7 +52,8 @@ impl Forwarders {
             let times = &mut earliest[record.credential];
             times.extend((times.len() < CHECKED_MAX).then_some(record.time));
         }
-        let (mut warns, mut broken) = (false, None);
+        let (mut warns, mut broken) =
+            (false, self.false_rollback.map(|since| format!("only rollbacks are reported: {since}")));
         for (index, credential, row, watch) in self.rows(world) {
             warns |= row.lacks(&watch).next().is_some();
             if let Some(time) = earliest[credential].iter().find(|time| vouches(row, &watch, **time)) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use logmesh_protocol::forwarding::{Details, Fate, Receipts, Refusal, Reply, Roster, Row};
+use logmesh_protocol::forwarding::{Confirmations, Details, Fate, Receipts, Refusal, Reply, Roster, Row};
 use logmesh_protocol::id::Boot;
 use logmesh_protocol::replica::{MemberState, Replica, Ticket};
 use logmesh_protocol::time::Timestamp;
@@ -17,11 +17,12 @@ use crate::world::{World, node};
 pub(super) struct Member {
     pub(super) roster: Roster,
     pub(super) receipts: Receipts,
+    confirmations: Confirmations,
     boot: Option<Boot>,
     run: String,
     /// The run of each peer, and the place in its changes.
     cursors: BTreeMap<u16, (String, u64)>,
-    saved: (Vec<Row>, Vec<Fate>),
+    saved: (Vec<Row>, Vec<Fate>, Confirmations),
     disk_replaced_at: u64,
 }
 
@@ -59,6 +60,7 @@ impl Forwarders {
                 *member = Member {
                     roster,
                     receipts,
+                    confirmations: Confirmations::begin(saved.2.clone(), host.now(world.nanos).timestamp),
                     boot: Some(host.boot),
                     run,
                     cursors,
@@ -79,7 +81,8 @@ impl Forwarders {
         let (now, id) = (world.hosts[&node(index)].now(world.nanos).timestamp, credential.to_string());
         self.credentials[credential].was_ahead |= request.report.clock > Some(self.now);
         self.has_skew |= now != self.now;
-        let Member { roster, run, .. } = self.members.entry(index).or_default();
+        let Member { roster, run, confirmations, .. } = self.members.entry(index).or_default();
+        confirmations.on_report(world.hosts[&node(index)].now(world.nanos).instant, request.report.taken);
         let mut row = roster.row(&id).cloned().unwrap_or_else(|| Row::new(&id, "", &id, now));
         row.touch(now);
         row.apply(&request.report, now);
@@ -154,7 +157,10 @@ impl Forwarders {
         if receipt > Some(settled) {
             member.saved.1 = member.receipts.list();
         }
+        let taken = Some(member.confirmations.issue(now));
+        member.saved.2 = member.confirmations.clone();
         let details = Details {
+            taken,
             member: Some(host.id),
             clock: now.timestamp,
             records: pending.records.len() as u64 * LINES_PER_RECORD,
@@ -186,8 +192,18 @@ impl Forwarders {
                 rows.into_iter().for_each(|row| own.roster.merge(row));
                 own.cursors.insert(peer, (other.run.clone(), stamp));
                 own.receipts.learn(node(peer), now.instant, other.receipts.list());
+                own.confirmations.learn(node(peer), now.instant, &other.confirmations);
             }
             own.receipts.settle(replica);
+            let others = Confirmations::others(replica);
+            // A lost disk or member can take the only knowledge of a confirmation with it.
+            let is_whole = others.len() + 1 == world.hosts.len() && world.hosts.values().all(|it| it.replaced_at == 0);
+            self.false_rollback = own
+                .confirmations
+                .judge(&others, self.resend)
+                .filter(|_| is_whole && self.resend.is_none())
+                .or(self.false_rollback);
+            own.saved.2 = own.confirmations.clone();
             let expired = replica.clock_status(now).certain.saturating_sub(FORGET_AFTER * 24);
             own.roster.tidy(now.timestamp, expired, |_| Some(FORGET_AFTER));
             if std::mem::take(&mut own.roster.must_save) || self.rng.random_bool(0.05) {

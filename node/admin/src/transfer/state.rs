@@ -46,7 +46,9 @@ pub async fn snapshot(services: &Services) -> Result<Snapshot, TransferError> {
     let snapshot =
         services.mesh.ask(move |replica, _| Snapshot::of(replica, settings)).await.ok_or(PolicyError::Stopping)?;
     let lost = "this node has lost its delete requests, and waits for those of the others; use another node";
-    snapshot.ok_or_else(|| TransferError::Unavailable(lost.to_owned()))
+    let keys = services.forwarders.keys(&services.policies);
+    let forwarders = services.forwarders.roster.lock().expected(&keys);
+    Ok(Snapshot { forwarders, ..snapshot.ok_or_else(|| TransferError::Unavailable(lost.to_owned()))? })
 }
 
 /// Restores a snapshot. The future must not be cancelled, like that of every [`Turn`].

@@ -112,8 +112,13 @@ impl Link {
     }
 
     /// Tells the mesh the time of a restored backup. Returns whether forwarders may have later records that it lacks.
-    pub(crate) fn note_backup(&self, time: Timestamp) -> Result<bool, Setback> {
-        let answer = self.client.post(RESEND_PATH, &[("backup", &rfc3339(time))], &[], b"")?;
+    pub(crate) fn note_backup(&self, time: Timestamp, state: &Snapshot) -> Result<bool, Setback> {
+        let answer = self.client.post(
+            RESEND_PATH,
+            &[("backup", &rfc3339(time))],
+            &[],
+            state.forwarders.join("\n").as_bytes(),
+        )?;
         Ok(answer.status != 404 && self.accepted(answer)?.json::<Resending>(&self.client)?.since.is_some())
     }
 

@@ -73,7 +73,7 @@ impl Resend {
             false => (
                 "They can include lines that a lost mesh had erased. Have you repeated these erasures?",
                 "forwarders send them after their next reports; `logmesh hosts` shows them as late meanwhile.\n\
-                 Check that it lists all your hosts: answers do not warn of one that has not reported since a restore\n",
+                 Check that it lists all your hosts: a backup does not know those that were enrolled after it\n",
             ),
         };
         if self.consent.is_explicit(question)? {

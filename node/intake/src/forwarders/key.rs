@@ -62,6 +62,11 @@ pub struct Keys {
 }
 
 impl Key {
+    pub(super) fn is_short_lived(&self) -> bool {
+        // The pods of a host go on writing when that of its forwarder stops, and the successor can fail.
+        self.terms.forget_after_seconds.is_some() && self.terms.id != CLUSTER_KEY
+    }
+
     /// Returns a new key with a new id, and its text.
     pub fn generate(terms: KeyTerms, expires: Timestamp) -> (Self, String) {
         let (id, secret, signing): ([u8; 8], [u8; 20], [u8; 32]) = rand::random();
@@ -129,9 +134,7 @@ impl Keys {
 
     /// Returns the facts that decide whether the hosts of a key are missed.
     pub fn watch(&self, key: &Key, now: Timestamp, patience: Duration) -> Watch {
-        // The pods of a host go on writing when that of its forwarder stops, and the successor can fail.
-        let is_short_lived = key.terms.forget_after_seconds.is_some() && key.terms.id != CLUSTER_KEY;
-        Watch { now, patience, is_short_lived, resend: self.resend }
+        Watch { now, patience, is_short_lived: key.is_short_lived(), resend: self.resend }
     }
 
     /// Returns the silence after which a forwarder is forgotten, or `None` if it is revoked.

@@ -45,6 +45,26 @@ impl Roster {
         self.table.rows().filter(|row| !row.is_replaced)
     }
 
+    /// Returns a line for each forwarder that may send further records, for a backup.
+    pub fn expected(&self, keys: &Keys) -> Vec<String> {
+        let goes_on = |row: &&Row| {
+            keys.of_credential(&row.key, &row.id).is_some_and(|key| !(row.has_stopped && key.is_short_lived()))
+        };
+        self.rows().filter(goes_on).map(|Row { id, key, host, .. }| format!("{id} {key} {host}")).collect()
+    }
+
+    /// Adds the unknown forwarders among such lines. They are silent until they report.
+    pub fn expect(&mut self, keys: &Keys, lines: &str, now: Timestamp, patience: Duration) {
+        for line in lines.lines() {
+            let [id, key, host] = Vec::from_iter(line.splitn(3, ' '))[..] else { continue };
+            if self.table.row(id).is_none() && keys.of_credential(key, id).is_some() {
+                let mut row = Row::new(id, key, host, now.saturating_sub(patience));
+                row.since = now;
+                self.table.merge(row);
+            }
+        }
+    }
+
     /// Returns the number of hosts of a key.
     pub fn hosts_of(&self, key: &str) -> u64 {
         self.usage.get(key).map_or(0, |(hosts, _)| *hosts)

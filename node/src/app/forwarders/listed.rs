@@ -9,7 +9,7 @@ use logmesh_api::problems::to_the_second;
 use logmesh_api::wording::{human_count, human_duration};
 use logmesh_intake::forwarders::key::{Identity, Key};
 use logmesh_logql::parse_selector;
-use logmesh_protocol::forwarding::{CLASH_MARK, Cause, Row, State, Watch, between};
+use logmesh_protocol::forwarding::{CLASH_MARK, Cause, Lack, Row, State, Watch, between};
 use logmesh_runtime::clock::{Clock, rfc3339};
 
 use super::{App, claims_of};
@@ -94,11 +94,22 @@ impl App {
             status.problems.extend(notes.by_ref().take(host.problems.len()));
             status.notes.extend(notes);
         }
+        if grant.covers_all() && grant.streams().is_none() {
+            let resend = self.forwarders.keys(&self.policies).resend;
+            status.problems.extend(
+                self.forwarders
+                    .roster
+                    .lock()
+                    .table
+                    .abandoned(resend)
+                    .map(|(row, lack)| format!("forwarder {} is gone: {}", row.host, loss(row, lack))),
+            );
+        }
         for list in [&mut status.problems, &mut status.notes].into_iter().filter(|list| list.len() > SENTENCES_MAX) {
             let further = list.split_off(SENTENCES_MAX).len();
             list.push(format!("{further} more about forwarders; see `logmesh hosts`"));
         }
-        (!hosts.is_empty() || restored.is_some()).then_some(status)
+        (!hosts.is_empty() || !status.problems.is_empty()).then_some(status)
     }
 
     fn each_forwarder(&self, mut visit: impl FnMut(&Row, &Key, &Watch)) {
@@ -161,13 +172,7 @@ fn problems(row: &Row, watch: &Watch) -> BTreeMap<String, String> {
     let lacks = row.lacks(watch).filter_map(|lack| match lack.cause {
         Cause::Cloned => Some(("clone", format!("{CLONED} {}", discard()))),
         Cause::Restored => Some(("restore", format!("{NOT_RESENT} {}", discard()))),
-        Cause::Lost => {
-            let end = to_the_second(lack.end);
-            Some((
-                "loss",
-                format!("it may have lost records from before {end}; answers warn of that until {}", discard()),
-            ))
-        }
+        Cause::Lost => Some(("loss", loss(row, lack))),
         Cause::Silent(_) | Cause::Late => None,
     });
     let clock = row.clocks().and_then(|[own, member]| {
@@ -178,6 +183,11 @@ fn problems(row: &Row, watch: &Watch) -> BTreeMap<String, String> {
     let name = row.host.contains(CLASH_MARK).then(|| ("name", clash(CLASH, row)));
     let found = lacks.chain(clock).chain(name).map(|(kind, text)| (kind.to_owned(), text));
     row.problems.clone().into_iter().filter(|(kind, _)| kind != REPEATS).chain(found).collect()
+}
+
+fn loss(Row { id, .. }: &Row, lack: Lack) -> String {
+    let end = to_the_second(lack.end);
+    format!("it may have lost records from before {end}; answers warn of that until `logmesh hosts discard {id}`")
 }
 
 fn clash(sentence: &str, Row { id, .. }: &Row) -> String {

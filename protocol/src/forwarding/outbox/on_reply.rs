@@ -29,6 +29,7 @@ impl Outbox {
             }
         }
         self.change(&stored, |it, _| it.marks.taken_at = it.marks.taken_at.max(Some(details.clock.max(now.timestamp))));
+        self.taken = details.taken.filter(|_| !stored.is_empty()).or(self.taken);
         if let Some(number) = reply.receipt.filter(|_| !stored.is_empty()) {
             let (member, run, records, received) = (details.member, reply.run.clone(), details.records, now.instant);
             self.keep(Receipt { member, run, number, batches: stored, records, received, is_stranded: false });

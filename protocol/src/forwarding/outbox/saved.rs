@@ -77,6 +77,7 @@ impl Outbox {
         let lost = settings.get(LOST_KEY).and_then(|text| str::from_utf8(text).ok()?.parse().ok()).unwrap_or(0);
         let mut outbox =
             Self { segments: settings.keys().filter_map(restore).collect(), common, lost, ..Self::default() };
+        outbox.taken = read(settings, TAKEN_KEY).flatten();
         outbox.update(holdings);
         outbox.age();
         outbox
@@ -96,7 +97,11 @@ impl Outbox {
             let digits = HEXLOWER.encode(&id.to_bytes());
             [(format!("{CONFIRMED_PREFIX}{digits}"), confirmed), (format!("{MARKS_PREFIX}{digits}"), marks)]
         });
-        let others = [(COMMON_KEY, codec::encode(VERSION, &self.common)), (LOST_KEY, self.lost.to_string().into())];
+        let others = [
+            (COMMON_KEY, codec::encode(VERSION, &self.common)),
+            (TAKEN_KEY, codec::encode(VERSION, &self.taken)),
+            (LOST_KEY, self.lost.to_string().into()),
+        ];
         segments.chain(others.map(|(key, value)| (key.to_owned(), value))).collect()
     }
 
@@ -115,6 +120,7 @@ pub const SETTINGS_PREFIX: &str = "forward/";
 /// The key of the number of lost batches, in decimal digits. It also marks the store as that of a forwarder.
 pub const LOST_KEY: &str = "forward/lost";
 const COMMON_KEY: &str = "forward/common";
+const TAKEN_KEY: &str = "forward/taken";
 /// The id of a segment follows each of these.
 const CONFIRMED_PREFIX: &str = "forward/confirmed/";
 const MARKS_PREFIX: &str = "forward/marks/";

@@ -1,6 +1,7 @@
 //! No refusal, retention, restore or failover loses a record silently, or stores it twice.
 
 use std::fs;
+use std::process::Command;
 
 use serde_json::json;
 
@@ -136,6 +137,84 @@ fn after_a_restore_forwarders_send_what_the_backup_lacks_once_an_operator_agrees
     wait_arrival(&mesh, "recent complete");
     assert_eq!((count(&mesh.client(0), APP), taken(&mesh.client(0))), (510, 210));
     assert_arrive_once(&mesh.client(0), APP, &sent);
+}
+
+#[test]
+fn a_restored_mesh_misses_a_host_that_has_not_reported() {
+    let (_turn, mut mesh) = (Weight::Light.turn(), members(1));
+    let mut web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
+    let backup = mesh.directory().join("backup").display().to_string();
+    mesh.client(0).run(&["backup", "--to", &backup]);
+    let sent = push_new_records(&web, 10);
+    wait_confirmed(&web);
+    web.kill9();
+    mesh.nodes[0].kill9();
+    fs::remove_dir_all(&mesh.nodes[0].plan.data).unwrap();
+    mesh.nodes[0].restart();
+    mesh.client(0).run(&["restore", "--from", &backup]);
+    mesh.client(0).run(&["hosts", "resend", "--yes"]);
+    assert!(wait_arrival(&mesh, "late recent complete").contains("the forwarder web has been silent"));
+    web.restart();
+    wait_arrival(&mesh, "recent complete");
+    assert_arrive_once(&mesh.client(0), APP, &sent);
+}
+
+#[test]
+fn members_notice_that_all_their_disks_were_rolled_back() {
+    let (_turn, mut mesh) = (Weight::Light.turn(), members(2));
+    let mut web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
+    let mut sent = Vec::new();
+    for script in [r#"cp -a "$0" "$0.old""#, r#"rm -r "$0" && mv "$0.old" "$0""#] {
+        sent.extend(push_new_records(&web, 10));
+        wait_confirmed(&web);
+        wait_arrival(&mesh, "recent complete");
+        web.terminate();
+        for node in &mut mesh.nodes {
+            node.kill9();
+            assert!(Command::new("sh").args(["-c", script]).arg(&node.plan.data).status().unwrap().success());
+        }
+        mesh.nodes.iter_mut().for_each(|node| node.restart());
+        web.restart();
+    }
+    eventually(SHORT_TIMEOUT, "answers warn", || wait_arrival(&mesh, "late").contains("rolled back").then_some(()));
+    mesh.client(0).run(&["hosts", "resend", "--yes"]);
+    wait_arrival(&mesh, "recent complete");
+    assert_arrive_once(&mesh.client(0), APP, &sent);
+}
+
+#[test]
+fn the_refused_records_of_a_forgotten_host_are_missed_until_an_operator_gives_them_up() {
+    let (_turn, mesh) = (Weight::Light.turn(), members(1));
+    set_limit(&mesh, "past_max", "1h");
+    let mut web =
+        start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({ "forget_after_seconds": 3 }))));
+    Protocol::LokiJson.push_well(&web.client(), "shop", &[Record { at: now_nanos() - DAY, line: "old".to_owned() }]);
+    wait_reported(&mesh, "web", "members refuse");
+    web.kill9();
+    eventually(SHORT_TIMEOUT, "it is forgotten", || {
+        wait_arrival(&mesh, "late").contains("may have lost").then_some(())
+    });
+    assert!(mesh.client(0).json("/logmesh/v1/status")["forwarders"].to_string().contains("hosts discard"));
+    mesh.client(0).run(&["hosts", "discard", "web", "--yes"]);
+    wait_arrival(&mesh, "complete");
+}
+
+#[test]
+fn answers_know_how_far_back_a_rule_has_dropped_lines() {
+    let (_turn, mesh) = (Weight::Light.turn(), members(1));
+    let member = mesh.client(0);
+    member.run("rules add pings --drop --words ping");
+    let web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
+    for (client, days) in [(mesh.client(0), 2), (web.client(), 4)] {
+        let at = now_nanos() - days * DAY;
+        let [start, end] = [at - MINUTE, at + MINUTE].map(|time| time.to_string());
+        let params = [("query", "{app=`shop`} |~ `^ping`"), ("start", &start), ("end", &end)];
+        let warns =
+            || member.get_with("/loki/api/v1/query_range", &params).unwrap().warnings().contains("a rule drops");
+        assert!(!warns());
+        Protocol::LokiJson.push_well(&client, "shop", &[Record { at, line: "ping 1".to_owned() }]);
+        eventually(SHORT_TIMEOUT, "the answer warns", || warns().then_some(()));
+    }
 }
 
 #[test]

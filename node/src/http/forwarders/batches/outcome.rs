@@ -7,6 +7,7 @@ use logmesh_api::forwarding::Answer;
 use logmesh_ingest::Accepted;
 use logmesh_ingest::forwarded::Rejections;
 use logmesh_protocol::forwarding::{Details, Refusal};
+use logmesh_protocol::time::Timestamp;
 
 /// The fate of the batches of a request.
 #[derive(Default)]
@@ -80,9 +81,9 @@ impl Outcome {
     }
 
     /// Completes an answer.
-    pub(in crate::http) fn add_to(self, answer: Answer) -> Answer {
+    pub(in crate::http) fn add_to(self, answer: Answer, time: Option<Timestamp>) -> Answer {
         let Self { refused, taken, refusals, causes, later, retry_after, reason, .. } = self;
-        let details = answer.details.map(|details| Details { records: taken, refusals, ..details });
+        let details = answer.details.map(|details| Details { records: taken, taken: time, refusals, ..details });
         let retry_after_seconds = retry_after.as_secs_f64().ceil() as u64;
         Answer { later, retry_after_seconds, refused, reason, causes, details, ..answer }
     }
