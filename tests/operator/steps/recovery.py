@@ -140,9 +140,11 @@ def lose_site(world, place, age, archive, hours):
     if not has_succeeded or not saved or is_partial:
         saved = Saved(set(), saved.knowledge if has_succeeded and saved else world.history[0])
     inherited = set()
-    if has_succeeded and archive_status(node).get("used") and archive == "same":
+    # The restore of an incomplete backup takes the archive over, too.
+    if archive_status(node).get("used") and archive == "same":
         # The present hour has the events and the audit trail of the lost site.
         inherited = {world.model.lines[word].seconds // HOUR for word in archived.words} | {world.host.now() // HOUR}
+    if has_succeeded and inherited:
         saved = Saved(saved.words | archived.words, max(saved.knowledge, archived.knowledge, key=lambda it: it.at))
     world.model, world.has_lost_disk = world.model.restored(saved, world.history), False
     world.model.inherited_hours = inherited
