@@ -23,6 +23,8 @@ pub enum Fault {
     Hang,
     /// Like [`Fault::Hang`], for the requests with this method whose target contains this text.
     HangAt(&'static str, &'static str),
+    /// Requests whose target contains this text get a 403.
+    DeniedAt(&'static str),
     /// Connections close without an answer.
     Down,
     /// Uploads get a 507. Everything else works.
@@ -174,7 +176,14 @@ fn serve(client: impl Read + Write, server: SocketAddr, shared: &Mutex<Shared>) 
         Fault::Busy => return refuse(client, 503, "SlowDown"),
         Fault::Flaky(nth) if number % nth == 0 => return refuse(client, 503, "SlowDown"),
         Fault::Slow(delay) => thread::sleep(delay),
-        Fault::None | Fault::Hang | Fault::HangAt(..) | Fault::Full | Fault::Flaky(_) | Fault::LostAnswers => {}
+        Fault::DeniedAt(part) if target.contains(part) => return refuse(client, 403, "AccessDenied"),
+        Fault::None
+        | Fault::Hang
+        | Fault::HangAt(..)
+        | Fault::DeniedAt(_)
+        | Fault::Full
+        | Fault::Flaky(_)
+        | Fault::LostAnswers => {}
     }
     let refusal = shared.lock().rules.refusal(method, target, &head);
     if let Some((status, code, message)) = refusal {

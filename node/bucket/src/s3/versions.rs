@@ -27,7 +27,7 @@ pub enum UnlistedCopy {
     SoftDeleted,
     /// Another bucket, to which a rule copies objects.
     Replicated,
-    /// Such a bucket may exist, because the server has not answered.
+    /// Such a bucket may exist, because the server has not answered, or the key lacks the right to ask.
     Unchecked,
 }
 
@@ -36,8 +36,8 @@ impl S3 {
         let rules = self.ask(Patience { retry_for: Duration::ZERO, ..patience }, &[("replication", "")]);
         let replicated = match timeout(patience.timeout, rules).await {
             Ok(Ok(xml)) => xml.contains("<Destination>").then_some(UnlistedCopy::Replicated),
-            // Many servers refuse this request, and keys may lack the right.
-            Ok(Err(error)) if !error.is_transient() => None,
+            // Many servers do not know this request.
+            Ok(Err(error)) if !error.is_transient() && !matches!(error, BucketError::Denied(_)) => None,
             Ok(Err(_)) | Err(_) => Some(UnlistedCopy::Unchecked),
         };
         self.transport.is_google().then_some(UnlistedCopy::SoftDeleted).into_iter().chain(replicated).collect()

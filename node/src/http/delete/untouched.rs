@@ -141,7 +141,8 @@ const SOFT_DELETED: &str = "The archive is in Google Cloud Storage, whose soft d
                             and up to 90. A node cannot list them; `gcloud storage ls --soft-deleted --recursive` does.";
 const REPLICATED: &str =
     "The bucket of the archive is replicated, and its replicas may keep replaced objects. Delete them there.";
-const UNCHECKED: &str = "The bucket of the archive has not answered whether it is replicated. Ask again later.";
+const UNCHECKED: &str = "The bucket of the archive has not answered whether it is replicated. Ask again later, with a key \
+                         that has the right s3:GetReplicationConfiguration.";
 const UNMATCHED: &str = "A query erases only the entries that it matches. The same text can be in other streams, times, \
                          labels or metadata.";
 const SAVED: &str = "A query leaves its text in the audit trail, and in rules, views, dashboards, silences and the queries of baselines. \

@@ -177,6 +177,9 @@ fn the_status_names_soft_delete_and_replicas() {
     let mesh = start_with_archive(1, Path::new(&s3.location("logs")), &s3.variables());
     delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
     wait_status(&mesh.nodes[0], is_erased);
+    s3.set_fault(Fault::DeniedAt("?replication"));
+    assert!(delete(&mesh.nodes[0], "--status", "").unwrap().contains("whether it is replicated"));
+    s3.set_fault(Fault::None);
     s3.hide_copies();
     let status = delete(&mesh.nodes[0], "--status", "").unwrap();
     assert!(["erased; see below", "soft delete", "is replicated"].iter().all(|it| status.contains(it)), "{status}");
