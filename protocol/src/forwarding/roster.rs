@@ -73,10 +73,14 @@ impl Roster {
     }
 
     /// Takes a version of a row. Ignores new rows for which there is no room.
-    pub fn merge(&mut self, row: Row) {
+    pub fn merge(&mut self, mut row: Row) {
         let has_room = self.entries.len() < FORWARDERS_MAX + FORGOTTEN_MAX;
         self.stamp += 1;
         if let Some(known) = self.entries.get_mut(&row.id) {
+            // A wrong clock can have given the forgotten row a later version, which the sender has deleted.
+            if known.is_forgotten && !known.row.is_replaced && row.since > known.row.heard() {
+                row.supersede(&known.row);
+            }
             let standing = known.row.standing();
             if known.row.merge(row) {
                 (known.stamp, known.is_forgotten) = (self.stamp, false);

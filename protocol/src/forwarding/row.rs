@@ -149,6 +149,15 @@ impl Row {
         (self.heard, self.since) = ((now < self.contact).then_some(now), self.since.min(now));
     }
 
+    /// Makes this version win against `other`.
+    pub(super) fn supersede(&mut self, other: &Self) {
+        if self.contact <= other.contact {
+            let heard = self.heard();
+            self.contact = other.contact;
+            self.touch(heard);
+        }
+    }
+
     /// Applies a report that has begun to arrive at `now`. The forwarder can choose its values freely.
     pub fn apply(&mut self, report: &Report, now: Timestamp) {
         let plausible = |time: Timestamp| time.clamp(Timestamp::default(), now.max(Timestamp::default()));
@@ -310,9 +319,10 @@ impl Row {
         self.host.split(CLASH_MARK).next().unwrap_or_default()
     }
 
-    /// Returns the time up to which its logs have arrived, or `None` if it has never caught up.
+    /// Returns the time up to which its logs have arrived, or `None` if any may be missing.
     pub fn included_until(&self) -> Option<Timestamp> {
-        self.caught_up.map(|caught_up| caught_up.min(self.oldest_unsent.unwrap_or(caught_up)))
+        let caught_up = self.caught_up.filter(|_| !self.oldest_unsent.as_ref().is_some_and(is_default))?;
+        Some(caught_up.min(self.oldest_unsent.unwrap_or(caught_up)))
     }
 
     /// Returns the bytes that it has sent on the present day of UTC.

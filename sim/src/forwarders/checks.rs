@@ -99,7 +99,10 @@ impl Forwarders {
             count += 1;
         }
         let members = world.indices().filter_map(|index| serving(world, index)).count();
-        (count < members * self.credentials.len()).then(|| "a member does not know all forwarders".to_owned())
+        (count < members * self.credentials.len()).then(|| {
+            let rosters = self.members.values().map(|member| Vec::from_iter(member.roster.all()));
+            format!("a member does not know all forwarders: {:?}", Vec::from_iter(rosters))
+        })
     }
 
     /// Tells whether the mesh has enough members for a forwarder to finish.

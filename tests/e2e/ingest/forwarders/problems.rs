@@ -63,8 +63,11 @@ fn a_damaged_file_and_a_mistyped_path_reach_members_and_their_alerts() {
     }
     assert_eq!(mesh.client(0).metric("logmesh_forwarders_troubled"), Some(2.0));
     assert!(wait_arrival(&mesh, "late").contains("forwarder web"));
+    let bytes = fs::read(&damaged).unwrap();
     fs::remove_file(damaged).unwrap();
     wait_arrival(&mesh, "recent complete");
+    fs::write(mesh.directory().join("shop.log.2.gz"), [&bytes[..], b"2"].concat()).unwrap();
+    assert!(wait_arrival(&mesh, "late").contains("any of its records"), "the file can have old lines");
 }
 
 #[test]

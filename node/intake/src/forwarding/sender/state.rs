@@ -82,10 +82,12 @@ impl Sender {
         let mut problems = shared.troubles.lock().clone();
         problems.extend(own.map(|(kind, sentences)| (kind.to_owned(), sentences.join(". "))));
         problems.retain(|_, text| !text.is_empty());
-        let report = self.outbox.report(now, sent);
+        let (report, has_unread) = (self.outbox.report(now, sent), collection.as_ref().is_some_and(has_unread));
         Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            is_held_up: report.is_held_up || collection.as_ref().is_some_and(has_unread),
+            is_held_up: report.is_held_up || has_unread,
+            // Unread lines can have any time.
+            oldest_unsent: has_unread.then(time::Timestamp::default).or(report.oldest_unsent),
             problems: fit_problems(&problems),
             retention_seconds: self.parts.settings.current().retention.as_secs(),
             terms: self.session.terms().map(|terms| terms.digest.clone()).unwrap_or_default(),
