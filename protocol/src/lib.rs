@@ -27,6 +27,6 @@ pub mod retention;
 pub mod version;
 
 pub use logmesh_base::{
-    batch, captures, codec, condition, id, ledger, merkle, pace, record, rows, segment, selection, seq_set, time,
-    varint,
+    batch, captures, codec, condition, id, ledger, merkle, pace, reading, record, rows, segment, selection, seq_set,
+    time, varint,
 };

@@ -87,7 +87,7 @@ fn character(text: &[u8]) -> Option<(char, usize)> {
 }
 
 /// Reads the two hexadecimal digits at the start of a text.
-fn byte(text: &[u8]) -> Option<u8> {
+pub(crate) fn byte(text: &[u8]) -> Option<u8> {
     let [high, low] = text.first_chunk()?.map(|digit| char::from(digit).to_digit(16));
     u8::try_from(high? << 4 | low?).ok()
 }

@@ -14,6 +14,7 @@ pub mod id;
 pub mod ledger;
 pub mod merkle;
 pub mod pace;
+pub mod reading;
 pub mod record;
 pub mod rows;
 pub mod segment;
