@@ -321,6 +321,7 @@ const CRATES: Uses = &[
             "export",
             "generate",
             "gossip",
+            "ingest",
             "logql",
             "net",
             "protocol",

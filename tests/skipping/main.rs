@@ -83,6 +83,35 @@ fn each_spelling_of_a_filter_skips_most_blocks() {
     );
 }
 
+#[test]
+fn no_index_hides_an_unusual_spelling() {
+    let cases = [
+        ("n=503, m=1", "| fields | n > 500 | __error__=``"),
+        ("m=1,n=503", "| fields | n=`503`"),
+        ("f(n=503) m=1", "| fields | n=`503`"),
+        ("url=/a?b=c m=1", "| fields | url=`/a?b=c`"),
+        ("e='call#012done' m=1", r#"| fields | e="call\ndone""#),
+        ("e='call \x1b[1mdone' m=1", "| fields | e=`call done`"),
+        ("#033[2mn#033[0m=#033[1m503", "| fields | n=`503`"),
+        (r#"app: {"n":503}"#, "| fields | n > 500 | __error__=``"),
+        (r#"{"n":1,"log":"m=\u001b[1m503"}"#, "| fields | m=`503`"),
+        (r#"{"msg":"{\"m\":503}"}"#, "| fields `msg` | m > 500"),
+        ("id=\x1b[1m1234567 x", "|* `id=1234567 x`"),
+        ("İZMİR depo", "|* `izmir`"),
+        (r#"{"m":"Diyarbak\u0131r"}"#, "|* `diyarbakir`"),
+    ];
+    let block = |line: &str, repetitions| {
+        vec![Entry { label: None, metadata: Vec::new(), line: line.into(), repetitions }; repetitions]
+    };
+    let blocks = Vec::from_iter(cases.iter().flat_map(|(line, _)| [block(line, 1), block(line, 10)]));
+    for stored in [Stored::new(&blocks, 0), Stored::new(&blocks, blocks.len() as u32)] {
+        for (line, stages) in cases {
+            let [found, all] = [true, false].map(|skips| stored.run(&format!("{{app=`a`}} {stages}"), skips).0);
+            assert!(found == all && found.contains(&format!("{line:?}")), "{stages}: {found}");
+        }
+    }
+}
+
 /// Checks that log and metric queries find their lines, and read few of 30 blocks.
 #[track_caller]
 fn check_skipping(line: impl Fn(usize) -> String, stages: &[&str]) {
@@ -174,8 +203,8 @@ fn chunk<'a>(entries: impl Iterator<Item = (&'a Entry, Timestamp)>) -> Bytes {
 fn entry() -> impl Strategy<Value = Entry> {
     let label = prop_oneof![5 => Just(None), 1 => (select(NAMES), select(VALUES)).prop_map(Some)];
     let metadata = prop_oneof![Just(Vec::new()), vec((select(NAMES), select(VALUES).prop_map(str::to_owned)), 1..3)];
-    let wrapped =
-        (line(), select(&["x", "_entry"][..])).prop_map(|(line, key)| serde_json::json!({key: line}).to_string());
+    let wrapped = (line(), select(&["x", "_entry", "log"][..]))
+        .prop_map(|(line, key)| serde_json::json!({key: line}).to_string());
     (label, metadata, prop_oneof![3 => line(), 1 => wrapped], select(&[1, 9][..]))
         .prop_map(|(label, metadata, line, repetitions)| Entry { label, metadata, line, repetitions })
 }
@@ -188,7 +217,7 @@ fn line() -> impl Strategy<Value = String> {
         _ => value.to_owned(),
     });
     let members = vec((select(KEYS), spelled, 0..8u8), 1..4);
-    (members, 0..8u8).prop_map(|(members, syntax)| {
+    (members, 0..11u8).prop_map(|(members, syntax)| {
         let json = members.iter().map(|(key, value, form)| match form {
             0 => format!(r#""x":{{"{key}":{value}}}"#),
             1 => format!(r#""{key}":[1,{value}]"#),
@@ -202,6 +231,9 @@ fn line() -> impl Strategy<Value = String> {
             0..4 => format!("{{{}}}", Vec::from_iter(json).join(",")),
             4 => format!("{{{}", Vec::from_iter(json).join(",")),
             5 => format!("at \\ {}|rest", Vec::from_iter(pairs).join(" ")),
+            6 => format!("app: {{{}}}", Vec::from_iter(json).join(",")),
+            7 => format!("f({}).", Vec::from_iter(pairs).join(",")),
+            8 => Vec::from_iter(pairs).join("; ").replace('=', "=\x1b[0m"),
             _ => Vec::from_iter(pairs).join(" "),
         }
     })

@@ -63,7 +63,10 @@ impl<'a> CountReader<'a> {
                 };
                 parts.iter().for_each(|part| self.excerpt.extend_from_slice(part));
                 decode_counts(take_bytes(&mut values)?, &mut self.counts)?;
-                visit(&self.excerpt, &self.counts);
+                // A value in single quotes can continue in other columns.
+                if !(self.shorten.reads_text() && matches!(value, [b'\'', ..] | [b'=', b'\'', ..])) {
+                    visit(&self.excerpt, &self.counts);
+                }
             }
         }
         Ok(())

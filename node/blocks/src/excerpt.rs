@@ -12,6 +12,7 @@ use crate::error::BlockError;
 use crate::limits::TEXT_BYTES_MAX;
 use crate::members::{Members, members};
 use crate::merge::add_keys;
+use crate::plain::all;
 use crate::prune::prune;
 use crate::reduce::Reduced;
 use crate::rows::RowSet;
@@ -89,7 +90,7 @@ impl Block<'_> {
                 continue;
             }
             match template(shape.kind, &shape.skeleton, shorten) {
-                Some(template) if !self.hides_fields(shape, shorten)? => {
+                Some(template) if !self.hides_fields(shape, &template, shorten)? => {
                     self.add_short(shape, &template, &members, (&mut excerpts, detached))?;
                 }
                 Some(_) | None => self.add_whole(shape, &members, &mut excerpts)?,
@@ -99,7 +100,11 @@ impl Block<'_> {
     }
 
     /// Returns whether the query may need fields inside the values of a shape.
-    fn hides_fields(&self, shape: &Shape, shorten: &dyn Shorten) -> Result<bool, BlockError> {
+    fn hides_fields(&self, shape: &Shape, template: &Template, shorten: &dyn Shorten) -> Result<bool, BlockError> {
+        if shape.kind == Kind::Logfmt && shorten.reads_text() {
+            let words = template.values.iter().filter(|it| !it.is_quoted).filter_map(|it| shape.columns.get(it.value));
+            return Ok(!all(words, |column| column.is_plain(&self.frames, shape.row_count))?);
+        }
         if !has_hidden_fields(shape.kind, shorten) {
             return Ok(false);
         }

@@ -15,6 +15,7 @@ mod terms;
 use std::borrow::Cow;
 use std::ops::{Range, RangeInclusive};
 
+use logmesh_base::condition::Spelling;
 use logmesh_base::varint::{put_u64, take_u64};
 use twox_hash::XxHash3_64;
 
@@ -85,7 +86,7 @@ impl Index {
 struct Summary {
     /// A bit for each [`Kind`] whose keys are all in their set. Keys that would take too much space are left out.
     kinds: u8,
-    /// A bit for each of [`terms::FOLDED`] that occurs in the block.
+    /// A bit for each of [`terms::FOLDED`] that occurs in the block, and the result of [`lacks`] for each spelling that does not.
     folded: u8,
     /// The length of the longest id.
     longest: usize,
@@ -136,6 +137,11 @@ impl Kind {
     fn bit(self) -> u8 {
         1 << self as u8
     }
+}
+
+/// Returns the bit of [`Summary::folded`] for a block without this spelling. Release 0.2.0 neither sets nor reads it.
+fn lacks(spelling: Spelling) -> u8 {
+    1 << (terms::FOLDED.len() + spelling as usize)
 }
 
 fn take_array<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], BlockError> {

@@ -33,6 +33,7 @@ mod metadata;
 mod needle;
 mod overlay;
 mod parse;
+mod plain;
 mod print;
 mod prune;
 mod reachable;

@@ -102,7 +102,7 @@ pub(crate) enum Form {
     Word,
     /// A logfmt key without `=`. The value is empty.
     Key,
-    /// A logfmt value without quotes that contains `=` or a quote. Parsers skip or reject the pair.
+    /// A logfmt value without quotes that contains `=` or a quote. The stage `logfmt` skips or rejects the pair.
     Malformed,
     /// A value of metadata. Its length precedes it in the row.
     Prefixed,

@@ -1,6 +1,7 @@
 //! Presents a column of JSON strings as the lines of a block, with their escapes decoded. Searches and parsers then treat
 //! text that a shipper has wrapped like the same text outside.
 
+use logmesh_base::reading::json_escape;
 use logmesh_base::rows::{Detached, Excerpts, LineText, Shorten, Syntax, UNWRAPPED, Wrapped};
 
 use crate::block::Block;
@@ -9,7 +10,7 @@ use crate::codes::{Coded, Codes};
 use crate::column::{Column, Format, Kind, Shape, Strings, bytes_of};
 use crate::error::BlockError;
 use crate::frames::Frames;
-use crate::index::escapes::{escape, push_decoded};
+use crate::index::escapes::push_decoded;
 use crate::limits::TEXT_BYTES_MAX;
 use crate::members::{Members, members};
 use crate::rows::RowSet;
@@ -119,7 +120,9 @@ fn decode_skeleton(shape: &mut Shape) -> bool {
         let with_head = column.and_then(head).map(|head| [b"\\", &head[..]].concat());
         let sequence = with_head.as_deref().unwrap_or(&rest[at..]);
         let is_separator = |letter: char| u8::try_from(letter).is_ok_and(|byte| byte != 0 && !is_token(byte));
-        let Some((letter, len)) = escape(sequence).filter(|(letter, _)| is_separator(*letter)) else { return false };
+        let Some((letter, len)) = json_escape(sequence).filter(|(letter, _)| is_separator(*letter)) else {
+            return false;
+        };
         skeleton.push(letter as u8);
         if with_head.is_none() {
             rest = &rest[at + len..];

@@ -146,7 +146,19 @@ impl RuleFlags {
             Some(words) => Some(format!("{levels} {words}")),
             None => Some(levels),
         };
-        Definition { action, tenant, selector, regex, preset, replacement, words, filter, one_in, stamps: None }
+        Definition {
+            action,
+            tenant,
+            selector,
+            regex,
+            preset,
+            replacement,
+            words,
+            filter,
+            one_in,
+            stamps: None,
+            reading: None,
+        }
     }
 }
 
@@ -206,7 +218,7 @@ fn known(ListedRule { name, rule, .. }: ListedRule) -> Option<(String, Definitio
 impl Test {
     fn run(self) -> Result<(), Failure> {
         let definitions = match self.rule.drop || self.rule.sample.is_some() || self.rule.redact {
-            true => vec![("new".to_owned(), self.rule.definition(None))],
+            true => vec![("new".to_owned(), self.rule.definition(None).with_present_reading())],
             false => fetch(&self.target)?.into_iter().filter_map(known).collect(),
         };
         let rules = definitions.into_iter().map(|(name, definition)| Rule::new(&name, definition).map(Arc::new));

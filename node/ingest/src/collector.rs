@@ -9,6 +9,7 @@ use std::fmt;
 use std::mem::{Discriminant, discriminant};
 
 use bytes::Bytes;
+use logmesh_base::reading::Reading;
 use logmesh_base::record::{ChunkWriter, Labels};
 use logmesh_base::segment::Window;
 use logmesh_base::time::Timestamp;
@@ -158,10 +159,13 @@ impl<'a> RecordCollector<'a> {
             }
         };
         // Queries ignore the first detected level when they compare entries, because a node may have added it. A level
-        // that only the sender can have chosen is therefore stored twice. Queries show it once.
+        // that only the sender can have chosen is therefore stored twice. Queries show it once. The first reading decides
+        // this, so that all releases give a record the same fingerprint.
         let level = match metadata.detected_level() {
-            Some(sent) => Level::named(sent).filter(|sent| level.of_record(metadata, line) != Some(*sent)),
-            None if self.limits.detect_levels => level.of_record(metadata, line),
+            Some(sent) => {
+                Level::named(sent).filter(|sent| level.of_record(metadata, line, Reading::First) != Some(*sent))
+            }
+            None if self.limits.detect_levels => level.of_record(metadata, line, Reading::PRESENT),
             None => None,
         };
         let metadata = match level {
@@ -261,12 +265,16 @@ impl StreamLevel {
     }
 
     /// Returns the level that this node detects in a record, or `None` if its stream has one already.
-    fn of_record(self, metadata: &Metadata, line: &str) -> Option<Level> {
-        match self {
-            StreamLevel::Detected => None,
-            StreamLevel::Is(level) => Some(metadata.level().unwrap_or(level)),
-            StreamLevel::Open => Some(metadata.level().unwrap_or_else(|| Level::of_line(line.as_bytes()))),
-        }
+    fn of_record(self, metadata: &Metadata, line: &str, reading: Reading) -> Option<Level> {
+        let given = match self {
+            StreamLevel::Detected => return None,
+            StreamLevel::Is(level) => metadata.level().or(Some(level)),
+            StreamLevel::Open => metadata.level(),
+        };
+        Some(match reading {
+            Reading::First => given.unwrap_or_else(|| Level::first_of_line(line.as_bytes())),
+            Reading::Second => metadata.level_of(given, line.as_bytes()),
+        })
     }
 }
 

@@ -6,6 +6,8 @@
 //!    access log ([`access`]);
 //! 4. a field such as `level=warn` anywhere in the line, and at last a word in its text ([`search`]).
 //!
+//! A level that the line states beats the default of its transport ([`transport`]).
+//!
 //! This code runs for every record. It allocates only for lines with colours or JSON escapes.
 
 mod access;
@@ -17,15 +19,20 @@ mod names;
 mod search;
 #[cfg(test)]
 mod tests;
+mod transport;
 
+use std::borrow::Cow;
 use std::sync::OnceLock;
 
+use logmesh_base::reading::for_fields;
 pub(crate) use logmesh_base::record::DETECTED_LEVEL;
 use logmesh_base::record::put_metadata;
 
 use self::header::Header;
 use self::names::Key;
 use self::search::Text;
+pub(crate) use self::transport::may_revise;
+pub use self::transport::with_first_level;
 use crate::text::without_colours;
 
 /// Number of bytes at the beginning of a line in which a word can be the level. A field counts anywhere.
@@ -83,7 +90,12 @@ impl Level {
 
     /// Detects the level of a line.
     pub(crate) fn of_line(line: &[u8]) -> Self {
-        detect(line, Text::Line).unwrap_or(Level::Unknown)
+        detect(&without_syslog_escapes(line), Text::Line, Sought::Any).unwrap_or(Level::Unknown)
+    }
+
+    /// Detects the level of a line in the first reading.
+    pub(crate) fn first_of_line(line: &[u8]) -> Self {
+        detect(line, Text::Line, Sought::First).unwrap_or(Level::Unknown)
     }
 
     /// Returns metadata that contains only this level.
@@ -97,22 +109,50 @@ impl Level {
     }
 }
 
-fn detect(line: &[u8], text: Text) -> Option<Level> {
+/// The level that a caller asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sought {
+    /// That of the first reading. Stored rules and deletions rely on it.
+    First,
+    Any,
+    /// Only one that the program states. A word in a sentence does not count.
+    Stated,
+}
+
+fn detect(line: &[u8], text: Text, sought: Sought) -> Option<Level> {
     if text != Text::Message && json::is_object(line) {
-        return of_object(line, text);
+        return of_object(line, text, sought);
     }
     match header::read(line, text) {
-        Header::Level(level) => Some(level),
-        Header::Object(object) => of_object(object, text),
-        Header::Coloured => detect(&without_colours(line), text),
-        Header::Open { likely, from } => search::find(&line[from..], text, likely),
+        Header::Level(level) if sought == Sought::First => Some(level),
+        Header::Level(level) => Some(transport::behind_priority(line, text).unwrap_or(level)),
+        Header::Object(object) => of_object(object, text, sought),
+        Header::Coloured => detect(&without_colours(line), text, sought),
+        Header::Open { likely, from } => {
+            let likely = likely.filter(|_| sought != Sought::Stated || names::name_at(line).0.is_none());
+            search::find(&line[from..], text, likely, sought)
+        }
     }
 }
 
-fn of_object(object: &[u8], text: Text) -> Option<Level> {
+fn of_object(object: &[u8], text: Text, sought: Sought) -> Option<Level> {
     // A line is unwrapped only once, which bounds the recursion.
     let wrapped = if text == Text::Line { Text::Wrapped } else { Text::Message };
-    json::level(object, |inner, is_line| detect(inner, if is_line { wrapped } else { Text::Message }))
+    json::level(object, sought, |inner, is_line, sought| {
+        let inner = if is_line && sought != Sought::First { without_syslog_escapes(inner) } else { inner.into() };
+        detect(&inner, if is_line { wrapped } else { Text::Message }, sought)
+    })
+}
+
+/// Returns a line without the escapes with which rsyslog writes colours and tabs, if its beginning has one.
+#[inline]
+fn without_syslog_escapes(line: &[u8]) -> Cow<'_, [u8]> {
+    let mut signs = memchr::memchr_iter(b'#', &line[..line.len().min(LEVEL_SCAN_BYTES)]);
+    if !line.starts_with(b"{") && signs.any(|at| line.get(at + 1) == Some(&b'0')) {
+        for_fields(line)
+    } else {
+        line.into()
+    }
 }
 
 const ESCAPE: u8 = 0x1b;

@@ -45,7 +45,7 @@ pub use adapted::Adapted;
 pub use body::{BodyError, Form, SNAPPY_FRAMES_MAGIC, decompress};
 pub use entries::Arrival;
 pub use labels::{is_name as is_label_name, with_service_name};
-pub use level::LEVEL_SCAN_BYTES;
+pub use level::{LEVEL_SCAN_BYTES, with_first_level};
 pub use limits::{Limits, LimitsError};
 pub use logmesh_text as text;
 pub use order::{Order, Repeats};

@@ -9,7 +9,7 @@ pub(crate) use self::names::{Field, make_distinct, sanitised};
 use crate::collector::RecordError;
 use crate::cut::cut;
 use crate::labels::is_name;
-use crate::level::{DETECTED_LEVEL, Level};
+use crate::level::{DETECTED_LEVEL, Level, may_revise};
 use crate::limits::Limits;
 
 /// The metadata of one record. Decoders reuse it for all records of a request. It may repeat names and exceed the limits
@@ -35,6 +35,8 @@ pub(crate) struct Metadata {
     severity: Option<Level>,
     /// Whether the sender has already detected the level.
     detected: bool,
+    /// Whether a name passes [`may_revise`].
+    may_revise: bool,
     name: String,
     entries_max: usize,
     bytes_max: usize,
@@ -59,6 +61,7 @@ impl Metadata {
         self.bytes.clear();
         self.slots.clear();
         self.sent_names.clear();
+        self.may_revise = false;
         (self.name_bits, self.text_bytes, self.is_unfit, self.excess) = (0, 0, false, None);
         (self.level, self.severity, self.detected, self.has_suffix) = (None, None, false, false);
     }
@@ -123,6 +126,7 @@ impl Metadata {
     }
 
     fn note_level(&mut self, name: &str, value: &str, is_own: bool) {
+        self.may_revise |= may_revise(name);
         if let Some(level) = Level::of_field(name, value) {
             self.level = self.level.filter(|_| !(is_own && name == LEVEL)).or(Some(level));
         } else if name == SEVERITY_NUMBER {
@@ -135,6 +139,15 @@ impl Metadata {
     /// Returns the level according to the entries.
     pub(crate) fn level(&self) -> Option<Level> {
         self.level.or(self.severity)
+    }
+
+    /// Returns the level of a line with this metadata. `given` is that of the entries or of the labels.
+    #[inline]
+    pub(crate) fn level_of(&self, given: Option<Level>, line: &[u8]) -> Level {
+        match self.may_revise {
+            true => Level::revised(given, &metadata_pairs(&self.bytes), line),
+            false => given.unwrap_or_else(|| Level::of_line(line)),
+        }
     }
 
     /// Returns the level that the sender has already detected.
@@ -181,6 +194,7 @@ impl Metadata {
             self.text_bytes += shared.text_bytes;
             self.level = self.level.or(shared.level);
             self.severity = self.severity.or(shared.severity);
+            self.may_revise |= shared.may_revise;
             self.detected |= shared.detected;
             self.has_suffix |= shared.has_suffix;
             return;

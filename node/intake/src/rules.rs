@@ -18,8 +18,9 @@ use logmesh_analysis::capture::Capture;
 use logmesh_analysis::words::TEXT_BYTES_MAX as WORDS_BYTES_MAX;
 use logmesh_api::hosts::ID_LABEL;
 use logmesh_collect::known_value;
-use logmesh_ingest::Limits;
+use logmesh_ingest::{Limits, with_first_level};
 use logmesh_logql::{Predicate, StreamMatcher, parse, parse_selector};
+use logmesh_protocol::reading::Reading;
 use logmesh_protocol::record::{DETECTED_LEVEL, Labels, metadata_pairs, put_metadata};
 use logmesh_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -59,6 +60,9 @@ pub struct Definition {
     /// The labels that members will stamp on the records. Only the copy for a forwarder has them, and only if its filter tests one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stamps: Option<Vec<(String, String)>>,
+    /// The number of the [`Reading`], if the filter depends on one. `None` for the first. Release 0.2.0 ignores a rule that has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reading: Option<u8>,
 }
 
 /// The effect of a rule.
@@ -101,6 +105,19 @@ impl Definition {
     /// Returns the filter for a search in words, which can test `saved` fields.
     pub fn filter_for(words: &str, saved: &[Capture]) -> Result<String, String> {
         condition::translate(words, saved)
+    }
+
+    /// Returns the definition of a new rule, which reads lines as a search does.
+    pub fn with_present_reading(self) -> Self {
+        let filter = self.filter.clone().or_else(|| Self::filter_for(self.words.as_ref()?, &[]).ok());
+        let reading =
+            filter.is_some_and(|filter| condition::depends_on_reading(&filter)).then_some(Reading::PRESENT as u8);
+        Self { reading, ..self }
+    }
+
+    /// Tells whether adding this definition repeats a stored one, which keeps its reading.
+    pub fn repeats(&self, stored: &str) -> bool {
+        serde_json::from_str(stored).is_ok_and(|stored| Self { reading: self.reading, ..stored }.expanded() == *self)
     }
 
     /// Tells whether the rule has a filter or samples. Release 393e3fe ignores such a rule.
@@ -187,12 +204,17 @@ impl Rule {
         let selector = selector.map_err(|error| format!("selector: {error}; {ONLY_LABELS}"))?;
         let pattern = match (&definition.regex, definition.preset) {
             (Some(_), Some(_)) => return Err("a rule has either a regex or a preset; add two rules".to_owned()),
+            (Some(regex), None) if *regex == *PASSWORD && definition.action == Action::Redact => {
+                Some(Pattern::of_preset(Preset::Password))
+            }
             (Some(regex), None) => Some(Pattern::new(regex)?),
             (None, preset) => preset.map(Pattern::of_preset),
         };
         let has_matchers = selector.as_ref().is_some_and(|selector| !selector.selector().matchers.is_empty());
         definition.check(has_matchers)?;
-        let condition = definition.filter.as_deref().map(Condition::new).transpose()?;
+        let reading = definition.reading.map_or(Some(Reading::First), Reading::numbered);
+        let reading = reading.ok_or("reading: only a later release knows it")?;
+        let condition = definition.filter.as_deref().map(|filter| Condition::new(filter, reading)).transpose()?;
         let tested =
             definition.tested_names().ok_or("filter: a template in a rule must name the labels that it reads")?;
         Ok(Self { name: name.to_owned(), id: idle::id(name), definition, selector, pattern, condition, tested })
@@ -379,7 +401,9 @@ impl<'a> Filter<'a> {
         let (Some(condition), Some(labels)) = (&rule.condition, &rules.labels) else { return true };
         let predicate = self.predicates[at].get_or_insert_with(|| condition.lend());
         let stamped = rules.stamped.as_ref().filter(|_| rule.definition.stamps.is_some());
-        predicate.accepts(stamped.unwrap_or(labels), &content.metadata, &content.line)
+        let needs_first = rule.definition.reading.is_none() && rule.tested.iter().any(|name| name == DETECTED_LEVEL);
+        let first = needs_first.then(|| with_first_level(labels, &content.metadata, content.line.as_bytes())).flatten();
+        predicate.accepts(stamped.unwrap_or(labels), first.as_deref().unwrap_or(&content.metadata), &content.line)
     }
 
     fn redact<'r>(

@@ -5,13 +5,12 @@
 
 use std::sync::{Arc, LazyLock, OnceLock};
 
+use logmesh_base::reading::Reading;
 use logmesh_base::record::DETECTED_LEVEL;
 use logmesh_template::regexes::{GroupRegex, grouped};
 
-use crate::pipeline::{push_sanitized, scan_logfmt};
-
 /// The captures of all formats.
-pub(crate) const NAMES: [&str; 25] = [
+pub(crate) const NAMES: [&str; 31] = [
     PAIRS,
     "backend",
     "bytes",
@@ -32,7 +31,13 @@ pub(crate) const NAMES: [&str; 25] = [
     STATUS,
     "upstream",
     "upstream_status",
+    "upstream_status_1",
+    "upstream_status_2",
+    "upstream_status_3",
     "upstream_time",
+    "upstream_time_1",
+    "upstream_time_2",
+    "upstream_time_3",
     "upstream_time_ms",
     "user",
     "user_agent",
@@ -47,44 +52,45 @@ const OWN: [&str; 10] =
     ["bytes", "client", "method", "path", "protocol", "query", "referer", "request_time", STATUS, "user_agent"];
 /// The parts of `access.txt` that only add fields.
 const OPTIONAL: [&str; 4] = ["REQUEST_PARTS", "COMBINED_END", "ENVOY_END", "REST"];
+/// The parts that differ in the first reading. Stored rules rely on them.
+const FIRST_PARTS: [(&str, &str); 6] = [
+    ("HEADER", "(?:%SYSLOG%)?"),
+    (
+        "COMMON",
+        r"(?:(?P<vhost>%FIRST%) )?(?P<client>%FIRST%)(?:, [^ ,]+)* [^ ]+ (?P<user>[^ ]+) \[[^\]]*\] %COMMON_REQUEST%",
+    ),
+    ("DURATIONS", "%LIST%"),
+    ("STATUSES", "%LIST%"),
+    ("NEXT", ", "),
+    ("REQUEST", r#""(?:%REQUEST_PARTS%(?:[^" \\]|\\.)%TEXT%|)""#),
+];
 
 /// Returns whether a query that uses this label needs the capture [`PAIRS`]. The node sets the excluded labels.
 pub(crate) fn needs_pairs(label: &str) -> bool {
     !OWN.contains(&label) && !label.starts_with("__") && !matches!(label, DETECTED_LEVEL | "service_name")
 }
 
-/// Calls `take` with the label and the value of each pair in the capture [`PAIRS`].
-pub(crate) fn read_pairs(text: &str, mut take: impl FnMut(&str, &str)) {
-    let (mut label, mut decoded) = (String::new(), String::new());
-    let _ = scan_logfmt(text.as_bytes(), false, |key, value| {
-        label.clear();
-        decoded.clear();
-        push_sanitized(&mut label, key);
-        if !value.is_empty() && needs_pairs(&label) {
-            value.push_to(&mut decoded);
-            take(&label, &decoded);
-        }
-        Ok(())
-    });
-}
-
 /// Returns an expression with the needed fields. Several groups can have the same name. The lines that match do not depend
 /// on the need, but a scan reads fewer columns for a shorter expression.
-pub(crate) fn expression(needed: impl Fn(&str) -> bool) -> Arc<GroupRegex> {
-    static TEXTS: LazyLock<[String; 4]> = LazyLock::new(|| OPTIONAL.map(|name| expand(name, &[])));
-    static COMPILED: [OnceLock<Arc<GroupRegex>>; 16] = [const { OnceLock::new() }; 16];
+pub(crate) fn expression(reading: Reading, needed: impl Fn(&str) -> bool) -> Arc<GroupRegex> {
+    static TEXTS: LazyLock<[String; 4]> = LazyLock::new(|| OPTIONAL.map(|name| expand(Reading::PRESENT, name, &[])));
+    static COMPILED: [OnceLock<Arc<GroupRegex>>; 32] = [const { OnceLock::new() }; 32];
     let is_needed = |part: &str| NAMES.iter().any(|name| needed(name) && part.contains(&format!("<{name}>")));
     let optional = OPTIONAL.into_iter().zip(&*TEXTS);
     let left_out = Vec::from_iter(
         optional.filter(|(name, text)| !is_needed(text) && (*name != "REST" || !needed(PAIRS))).map(|(name, _)| name),
     );
-    let variant = OPTIONAL.iter().fold(0, |bits, name| bits << 1 | usize::from(left_out.contains(name)));
-    COMPILED[variant].get_or_init(|| Arc::new(compile(&expand("LINE", &left_out)))).clone()
+    let variant = OPTIONAL
+        .iter()
+        .fold(usize::from(reading == Reading::First), |bits, name| bits << 1 | usize::from(left_out.contains(name)));
+    COMPILED[variant].get_or_init(|| Arc::new(compile(&expand(reading, "LINE", &left_out)))).clone()
 }
 
 /// Returns a part without the names of other parts.
-fn expand(name: &str, left_out: &[&str]) -> String {
+fn expand(reading: Reading, name: &str, left_out: &[&str]) -> String {
     let replace = |text: String, (name, part): (&str, &str)| {
+        let first = FIRST_PARTS.iter().find(|(other, _)| reading == Reading::First && *other == name);
+        let part = first.map_or(part, |(_, part)| part);
         text.replace(&format!("%{name}%"), if left_out.contains(&name) { "" } else { part })
     };
     parts().fold(format!("%{name}%"), replace)
@@ -114,14 +120,21 @@ mod tests {
 
     fn fields(line: &str, needed: impl Fn(&str) -> bool) -> Vec<String> {
         let mut found = Vec::new();
-        Matcher::access(needed).captures(line, |name, value| {
+        Matcher::access(Reading::PRESENT, needed).captures(line, |name, value| {
             found.extend((!value.is_empty() && name != PAIRS).then(|| format!("{name}={value}")));
         });
         found.sort();
         found
     }
 
-    const CASES: [(&str, &str); 13] = [
+    const CASES: [(&str, &str); 17] = [
+        (r#"192.0.2.1,192.0.2.2 - - [t] "" 400 0"#, "bytes=0|client=192.0.2.1|status=400|user=-"),
+        (r#"192.0.2.3 - Ann Lee [t] "" 400 0"#, "bytes=0|client=192.0.2.3|status=400|user=Ann Lee"),
+        (r#"shop h - Ann van Lee [t] "" 400 0"#, "bytes=0|client=h|status=400|user=Ann van Lee|vhost=shop"),
+        (
+            r#"h - - [t] "" 200 1 8 9.1 [] a:1 : b:2, c:3 0 : 0, 1 5.0 : 4.0, 0.1 504 : -, 200 7f1c"#,
+            "bytes=1|client=h|request_id=7f1c|request_time=9.1|status=200|upstream=a:1 : b:2, c:3|upstream_status=504 : -, 200|upstream_status_1=504|upstream_status_2=-|upstream_status_3=200|upstream_time=5.0 : 4.0, 0.1|upstream_time_1=5.0|upstream_time_2=4.0|upstream_time_3=0.1|user=-",
+        ),
         (
             r#"::1 - bob [26/Dec/2026:01:26:48 -0300] "GET /a?b=c HTTP/1.0" 200 -"#,
             "bytes=-|client=::1|method=GET|path=/a|protocol=HTTP/1.0|query=b=c|status=200|user=bob",
@@ -140,7 +153,7 @@ mod tests {
         ),
         (
             r#"h - - [t] "PUT /" 502 1 "r" "u" 85 0.003 [shop-80] [] a:1, b:2 0, 1 0.001, 0.002 502, 502 7f1c"#,
-            "backend=shop-80|bytes=1|client=h|method=PUT|path=/|referer=r|request_id=7f1c|request_time=0.003|status=502|upstream=a:1, b:2|upstream_status=502, 502|upstream_time=0.001, 0.002|user=-|user_agent=u",
+            "backend=shop-80|bytes=1|client=h|method=PUT|path=/|referer=r|request_id=7f1c|request_time=0.003|status=502|upstream=a:1, b:2|upstream_status=502, 502|upstream_status_1=502|upstream_status_2=502|upstream_time=0.001, 0.002|upstream_time_1=0.001|upstream_time_2=0.002|user=-|user_agent=u",
         ),
         (
             r#"127.0.0.1:58296 [t] shop~ pay/<NOSRV> 0/-1/-1/-1/7 503 217 - - SC-- 1/1/0/0/0 0/0 {a|b} "GET /cart HTTP/1.1""#,
@@ -189,8 +202,9 @@ mod tests {
         for (start, end, expected) in cases {
             let (line, mut pairs) = (format!("{start}{end}"), String::new());
             let mut found = fields(&line, |name| name == "request_time");
-            Matcher::access(|name| name == PAIRS).captures(&line, |_, text| pairs.push_str(text));
-            read_pairs(&pairs, |name, value| found.push(format!("{name}={value}")));
+            Matcher::access(Reading::PRESENT, |name| name == PAIRS).captures(&line, |_, text| pairs.push_str(text));
+            let pairs = crate::keyed_values(pairs.as_bytes()).into_iter().filter(|pair| needs_pairs(&pair.name));
+            found.extend(pairs.map(|pair| format!("{}={}", pair.name, pair.value)));
             assert_eq!(found.join("|"), expected, "{line}");
         }
     }

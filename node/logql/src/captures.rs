@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use logmesh_base::captures::{ABSENT, CAPTURE_END, CaptureReader, Capturing, Hole, Part, Progress, Status};
+use logmesh_base::reading::Reading;
 use logmesh_base::rows::{Literal, ValueNeed, ValueUse};
 use logmesh_template::regexes::{GroupRegex, grouped};
 use parking_lot::Mutex;
@@ -75,7 +76,7 @@ impl Captures {
 
     /// Compiles the fields of access logs that have a need. `presence` is the need of a value that only has to exist.
     pub(crate) fn access(needs: &BTreeMap<String, ValueNeed>, presence: &ValueNeed) -> Self {
-        let expression = Expression::access(|name| match name {
+        let expression = Expression::access(Reading::PRESENT, |name| match name {
             access::PAIRS => needs.keys().any(|name| access::needs_pairs(name)),
             name => needs.contains_key(name),
         });
@@ -176,10 +177,10 @@ impl Expression {
     }
 
     /// Returns the expression for access logs. It has at least one capture, which tells whether a line is of such a log.
-    fn access(needed: impl Fn(&str) -> bool) -> Self {
+    fn access(reading: Reading, needed: impl Fn(&str) -> bool) -> Self {
         let needs_none = !access::NAMES.iter().any(|name| needed(name));
         let needed = |name: &str| needed(name) || (needs_none && name == access::STATUS);
-        Self::new(Syntax::Regexp(access::expression(needed)), needed)
+        Self::new(Syntax::Regexp(access::expression(reading, needed)), needed)
     }
 
     /// Converts the places of the groups in a match to those of the names. A name whose groups took no part is empty.
@@ -205,8 +206,8 @@ impl Matcher {
     }
 
     /// Returns a matcher for the needed fields of access logs. It finds at least one in each line of such a log.
-    pub(crate) fn access(needed: impl Fn(&str) -> bool) -> Self {
-        Self::new(Arc::new(Expression::access(needed)))
+    pub(crate) fn access(reading: Reading, needed: impl Fn(&str) -> bool) -> Self {
+        Self::new(Arc::new(Expression::access(reading, needed)))
     }
 
     fn new(expression: Arc<Expression>) -> Self {

@@ -63,7 +63,7 @@ pub use partial::{Entry, Pane, Partial, SeriesPart};
 pub use phrase::Phrase;
 pub use pipeline::{
     ERROR, ERROR_DETAILS, FIELDS_MAX, FieldLimit, KeyedValue, LineTest, RowLabels, keyed_values, needed_labels,
-    push_sanitized,
+    push_sanitized, reads_level,
 };
 pub use plan::{
     CELLS_MAX, CUTS_MAX, Cuts, Direction, ENTRIES_BYTES_MAX, INNER_SERIES_MAX, PANES_MAX, POINTS_MAX, Part, PartScan,

@@ -6,6 +6,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use logmesh_base::escapes::is_plain;
+use logmesh_base::reading::Reading;
 use logmesh_template::regexes::{LineRegex, RegexError, line_regex};
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 
@@ -20,6 +21,7 @@ pub struct Phrase<'a> {
     is_open_before: bool,
     /// Whether the last word may continue.
     is_open_after: bool,
+    reading: Reading,
 }
 
 impl<'a> Phrase<'a> {
@@ -27,7 +29,17 @@ impl<'a> Phrase<'a> {
     pub fn new(written: &'a str) -> Self {
         let rest = written.strip_prefix('*').unwrap_or(written);
         let text = rest.strip_suffix('*').unwrap_or(rest);
-        Self { text, is_open_before: rest.len() < written.len(), is_open_after: text.len() < rest.len() }
+        Self {
+            text,
+            is_open_before: rest.len() < written.len(),
+            is_open_after: text.len() < rest.len(),
+            reading: Reading::PRESENT,
+        }
+    }
+
+    /// Returns the phrase of a filter that was stored with this reading.
+    pub(crate) fn reading(self, reading: Reading) -> Self {
+        Self { reading, ..self }
     }
 
     /// Returns the text of a filter that takes the stars of `text` literally.
@@ -42,12 +54,25 @@ impl<'a> Phrase<'a> {
         let (mut regex, unit) = (String::new(), format!("00(?:{OTHER_ASCII})|{OTHER_UNIT}"));
         if !self.is_open_before && self.text.starts_with(is_in_word) {
             // An escape or a colour code before a word ends with a letter or a digit.
-            let colour = r"(?:\x1b|\\(?:u00|x)1[bB]|[#\\]033)\[[0-9;]*m";
+            let end = match self.reading {
+                Reading::First => "[0-9;]*m",
+                // `order #0123` has no line break of rsyslog.
+                Reading::Second if self.text.starts_with(|it: char| it.is_ascii_digit()) => {
+                    "[0-9;:?]*[A-Za-z]|[^ =]#01[125]"
+                }
+                Reading::Second => "[0-9;:?]*[A-Za-z]|#0[0-3][0-7]",
+            };
+            let colour = format!(r"(?:\x1b|\\(?:u00|x)1[bB]|[#\\]033)\[{end}");
             let bytes =
                 format!("{BYTE}(?:{OTHER_ASCII}|(?:[cC][2a-cA-C]|[dD][5-9a-fA-F]|{CONTINUATION}){BYTE}{CONTINUATION})");
             let _ = write!(regex, r"(?:^|[^{IN_WORD}]|\\[bfnrt]|\\u(?:{unit})|{bytes}|{colour})");
         }
-        self.text.chars().for_each(|letter| push_spellings(&mut regex, letter));
+        for letter in self.text.chars() {
+            let is_octal = self.reading != Reading::First && matches!(letter, '\t' | '\n' | '\r');
+            regex.extend(is_octal.then(|| format!("(?:#{:03o}|", u32::from(letter))));
+            push_spellings(&mut regex, letter);
+            regex.extend(is_octal.then_some(')'));
+        }
         if !self.is_open_after && self.text.ends_with(is_in_word) {
             let (unit, byte) = (format!("{unit}|[[:xdigit:]]{{0,3}}(?:[^[:xdigit:]]|$)"), format!("$|{OTHER_LEAD}"));
             let backslash = format!(r"\\+(?:$|[^ux\\]|u(?:{unit})|x(?:[^cCdD]|{byte}))");
@@ -141,6 +166,7 @@ mod tests {
         ("error", "\u{1b}[1;31mERROR\u{1b}[0m", true),
         ("error", r#"{"msg":"\u001b[31mError"}"#, true),
         ("caused", r#"{"stack":"x\nCaused by"}"#, true),
+        ("345", "order #012345", false),
         ("ain", "[main]", false),
         (r#"user "bob""#, r#"{"msg":"user \"bob\" left"}"#, true),
         ("http://a/?b&c", r#""http:\/\/a\/?b\u0026c""#, true),
@@ -207,6 +233,29 @@ mod tests {
         for &(written, line, matches) in CASES {
             let filter = LineFilter { op: LineOp::Words, alternatives: vec![LinePattern::Text(written.to_owned())] };
             assert_eq!(LineTest::new(&filter).unwrap().matches(line.as_bytes()), matches, "{written} in {line}");
+        }
+    }
+
+    #[test]
+    fn only_the_second_reading_finds_these() {
+        for (written, line) in [
+            ("ValueError", "failed#012ValueError: bad price"),
+            ("500", "status#011500"),
+            ("a\n\tat", "a#012#011at"),
+            ("istanbul", "İstanbul depo"),
+            ("izmir", r#""\u0130ZM\u0130R""#),
+            ("DIYARBAKIR", "Diyarbakır"),
+            ("error", "\x1b[01;31m\x1b[Kerror"),
+            ("status=503", "\x1b[2mstatus\x1b[0m=503"),
+            ("error no db", r#""\u001b[31mERROR\u001b[0m no db""#),
+            ("q=red shoes", "q#033[0m=red+shoes"),
+        ] {
+            let Ok(crate::Expr::Log(log)) = crate::parse(&format!("{{a=`b`}} |* `{written}`")) else { panic!() };
+            let finds = [Reading::First, Reading::Second].map(|reading| {
+                let predicate = crate::Predicate::reading(&log, Default::default(), reading);
+                predicate.unwrap().accepts(&logmesh_base::record::Labels::new([]), &[], line)
+            });
+            assert_eq!(finds, [false, true], "{written} in {line}");
         }
     }
 

@@ -2,6 +2,7 @@
 //! line by line and extract only the labels that the query needs.
 
 mod escape_sequences;
+mod fields;
 mod filter;
 mod format;
 mod json;
@@ -17,7 +18,8 @@ mod value_automaton;
 
 use std::ops::Range;
 
-use logmesh_base::record::Labels;
+use logmesh_base::reading::Reading;
+use logmesh_base::record::{DETECTED_LEVEL, Labels};
 use logmesh_base::rows::{Rows, UNWRAPPED};
 use logmesh_base::time::Timestamp;
 use logmesh_template::{Interrupt, Names};
@@ -80,6 +82,11 @@ pub(crate) enum Selection {
 impl Pipeline {
     /// Compiles stages so that they produce `output`.
     pub(crate) fn new(stages: &[Stage], output: &Output<'_>) -> Result<Self, PlanError> {
+        Self::reading(stages, output, Reading::PRESENT)
+    }
+
+    /// Like [`Pipeline::new`], with this reading of words and fields.
+    pub(crate) fn reading(stages: &[Stage], output: &Output<'_>, reading: Reading) -> Result<Self, PlanError> {
         let (mut line_tests, mut steps) = (Vec::new(), Vec::new());
         let mut needed = NeededLabels::default();
         let mut line_changed = false;
@@ -90,7 +97,7 @@ impl Pipeline {
                 Stage::LineFilter(filter) if !line_changed && !filter.searches_metadata() => {
                     line_tests.push(LineTest::new(filter)?)
                 }
-                stage => steps.push(Step::new(stage)?),
+                stage => steps.push(Step::new(stage, reading)?),
             }
             line_changed |= stage.changes_line();
             needed.add(stage)?;
@@ -244,6 +251,11 @@ pub fn needed_labels(stages: &[Stage]) -> Option<Vec<String>> {
     let mut needed = NeededLabels::default();
     stages.iter().try_for_each(|stage| needed.add(stage)).ok()?;
     (!needed.all).then_some(needed.names)
+}
+
+/// Returns whether stages may read the level that a node has detected.
+pub fn reads_level(stages: &[Stage]) -> bool {
+    needed_labels(stages).is_none_or(|names| names.iter().any(|name| name == DETECTED_LEVEL))
 }
 
 /// Returns the number of stages that see the stored line.

@@ -1,5 +1,6 @@
 //! Selects the rows that a log expression matches, for callers that need the rows and not a query result.
 
+use logmesh_base::reading::Reading;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Rows, StreamRows};
 use logmesh_base::time::TimeRange;
@@ -25,7 +26,12 @@ pub struct Predicate {
 impl Predicate {
     /// Compiles an expression.
     pub fn new(log: &LogExpr, limit: FieldLimit) -> Result<Self, PlanError> {
-        let pipeline = Pipeline::new(&log.stages, &Output::FilterOnly)?.for_deletion().counting(limit);
+        Self::reading(log, limit, Reading::PRESENT)
+    }
+
+    /// Compiles an expression that was stored with this reading of words and fields.
+    pub fn reading(log: &LogExpr, limit: FieldLimit, reading: Reading) -> Result<Self, PlanError> {
+        let pipeline = Pipeline::reading(&log.stages, &Output::FilterOnly, reading)?.for_deletion().counting(limit);
         Ok(Self {
             matcher: StreamMatcher::new(&log.selector)?,
             filters: RowPipeline::of(pipeline),

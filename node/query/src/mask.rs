@@ -25,7 +25,7 @@ use tracing::warn;
 
 use self::eraser::Eraser;
 pub use self::quoted::Quoted;
-pub use self::rule::{ALL_FIELDS, read_query};
+pub use self::rule::{ALL_FIELDS, comments_for, read_query, without_comments};
 use self::rule::{Filters, Rule};
 pub use self::secret::{Texts, conceal};
 

@@ -2,13 +2,20 @@
 
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::{Completeness, Doubt};
+use logmesh_protocol::reading::Reading;
 use logmesh_runtime::announce::{Seen, WORDS};
 
 use super::wire::Work;
 
 /// Returns the nodes that read words and fields in an older way, or not at all.
-pub(super) fn older_readers(seen: &Seen) -> impl Iterator<Item = NodeId> {
-    seen.facts.iter().filter(|(_, facts)| !facts.contains_key(WORDS)).map(|(node, _)| *node)
+fn older_readers(seen: &Seen) -> impl Iterator<Item = NodeId> {
+    let is_present = |number: &String| number.parse().is_ok_and(|number: u8| number >= Reading::PRESENT as u8);
+    seen.facts.iter().filter(move |(_, facts)| !facts.get(WORDS).is_some_and(is_present)).map(|(node, _)| *node)
+}
+
+/// Returns the live nodes that read words and fields in an older way, or not at all.
+pub fn live_older_readers(seen: &Seen) -> Vec<NodeId> {
+    older_readers(seen).filter(|older| seen.view.peers.iter().any(|(node, peer)| node == older && peer.live)).collect()
 }
 
 /// Returns whether a live node speaks only versions of messages before `version`.

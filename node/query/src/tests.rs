@@ -152,8 +152,9 @@ async fn words_that_an_older_release_has_searched_get_a_warning() {
     let queries =
         [ERRORS, r#"{app="a"} |* "error""#, r#"{app="a"} !* "info""#, r#"count_over_time({app="a"} | fields [1h])"#];
     let check = async {
-        for (fact, expected) in [("version", [false, true, true, true]), (WORDS, [false; 4])] {
-            let facts = [(id, Arc::new([(fact.to_owned(), "1".to_owned())].into()))].into();
+        let older = [false, true, true, true];
+        for (fact, value, expected) in [("version", "2", older), (WORDS, "1", older), (WORDS, "2", [false; 4])] {
+            let facts = [(id, Arc::new([(fact.to_owned(), value.to_owned())].into()))].into();
             node.seen.send_modify(|seen| *seen = Arc::new(Seen { view: seen.view.clone(), facts, ..Seen::default() }));
             for (query, warns) in queries.into_iter().zip(expected) {
                 let (_, said) = node.service.evaluate(&scope(), &parse(query).unwrap(), &whole_range()).await.unwrap();

@@ -7,18 +7,19 @@ use std::time::Duration;
 
 use logmesh_analysis::capture::Capture;
 use logmesh_analysis::needs::needs_label;
-use logmesh_analysis::words::{Term, Test, Value, Words, with_parsers};
+use logmesh_analysis::words::{Clause, Node, Term, Test, Value, Words, with_parsers};
 use logmesh_api::words::Translation;
 use logmesh_logql::{
     LineFilter, LineOp, LinePattern, LogExpr, MatchOp, Matcher, QueryParams, RegexAllowance, Stage, Stream, label_of,
 };
 use logmesh_protocol::query::Completeness;
+use logmesh_protocol::reading::MESSAGES;
 use logmesh_protocol::record::DETECTED_LEVEL;
 use logmesh_protocol::time::TimeRange;
 
 use super::completeness::combine;
 use super::error::QueryError;
-use super::older::{has_node_before, older_readers};
+use super::older::{has_node_before, live_older_readers};
 use super::overview::StreamSet;
 use super::saved_fields::SavedFields;
 use super::service::QueryService;
@@ -32,8 +33,8 @@ pub struct WordSearch<'a> {
     range: TimeRange,
     /// The names of the labels of the streams, once they are known.
     labels: Option<BTreeSet<String>>,
-    /// Whether colour codes must be removed before the fields are read.
-    removes_colours: bool,
+    /// Whether fields must also be read within the messages of JSON lines.
+    reads_messages: bool,
     /// Whether the query must also be right for other lines than those of `range`.
     is_lasting: bool,
     /// Whether no line shows what a name of the search means.
@@ -57,7 +58,7 @@ impl<'a> WordSearch<'a> {
             within,
             range,
             labels: None,
-            removes_colours: false,
+            reads_messages: false,
             is_lasting: false,
             has_unknown_name: false,
             fields: Vec::new(),
@@ -116,8 +117,8 @@ impl<'a> WordSearch<'a> {
                 return Err(QueryError::invalid(format!("the saved field {name} {HEAVY_SELECTOR}")));
             }
         }
-        if self.removes_colours {
-            remove_colours(&mut query);
+        if self.reads_messages {
+            read_messages(&mut query);
         }
         Ok(query)
     }
@@ -134,10 +135,12 @@ impl<'a> WordSearch<'a> {
             return Ok(Words::phrase(text));
         }
         words.admit_pasted(text, self.is_lasting);
+        let clauses = words.clauses.clone();
         let mut terms = words.terms_mut();
         terms.retain(|term| term.tests.iter().any(|test| test.value().is_some()));
         for term in terms.into_iter().take(TRIES_MAX) {
             self.complete(term).await?;
+            self.add_rival_cases(term, &clauses).await?;
         }
         Ok(words)
     }
@@ -169,7 +172,7 @@ impl<'a> WordSearch<'a> {
         {
             let name = &label_of(key);
             is_known |= self.add_spellings(term, name, test).await?;
-            is_known |= self.find_colours(name, test).await?;
+            is_known |= self.find_in_messages(name, test).await?;
         }
         if !is_known {
             is_known = self.add_cases(term).await?;
@@ -206,7 +209,7 @@ impl<'a> WordSearch<'a> {
     /// metadata, so [`Self::add_spellings`] misses them. Returns whether there are any.
     async fn add_cases(&mut self, term: &mut Term) -> Result<bool, QueryError> {
         let presence = |tests: Vec<Test>| Words::of(Term { tests, others: Vec::new() }.presence());
-        let cases = Vec::from_iter(term.tests.iter().flat_map(Test::other_cases));
+        let cases = missing_cases(term);
         if cases.is_empty() || !self.finds(&presence(cases.clone())).await? {
             return Ok(false);
         }
@@ -218,13 +221,37 @@ impl<'a> WordSearch<'a> {
         Ok(true)
     }
 
-    /// Returns whether lines pass the test of a field without their colour codes, which the search then removes.
-    async fn find_colours(&mut self, name: &str, test: &Test) -> Result<bool, QueryError> {
-        let mut query = self.trial(test, Some(format!("{}_*=?{COLOUR}", last_word(name))))?;
-        remove_colours(&mut query);
-        let is_coloured = self.has_line(query).await?;
-        self.removes_colours |= is_coloured;
-        Ok(is_coloured)
+    /// Adds the cases of a name that only some streams have, if they are metadata, or if `clauses` select streams without the name.
+    async fn add_rival_cases(&mut self, term: &mut Term, clauses: &[Clause]) -> Result<(), QueryError> {
+        let is_label = |test: &Test| matches!(test, Test::Field(key, _) if self.labels.as_ref().is_some_and(|it| it.contains(&label_of(key))));
+        let cases = Term { tests: missing_cases(term), others: Vec::new() };
+        if cases.tests.is_empty()
+            || term.tests.iter().any(|it| is_label(it) || is_level(it) || matches!(it, Test::Label(..)))
+        {
+            return Ok(());
+        }
+        let selects = |clause: &&Clause| matches!(&clause.node, Node::Term(term) if term.tests.iter().any(is_label));
+        let mut selected = Words::of(term.presence());
+        selected.clauses.extend(clauses.iter().filter(selects).cloned());
+        // Without a parser, the index answers this.
+        let mut in_metadata = self.query(&Words::of(cases.presence()))?;
+        in_metadata.stages.retain(|stage| self.within.stages.contains(stage) || !stage.is_parser());
+        if self.has_line(in_metadata).await? || (selected.clauses.len() > 1 && !self.finds(&selected).await?) {
+            self.add_cases(term).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether lines pass the test of a field within their message, which the search then reads.
+    async fn find_in_messages(&mut self, name: &str, test: &Test) -> Result<bool, QueryError> {
+        let mut query = self.trial(
+            test,
+            Some(format!(r#""(?:{})"\s*:\s*"(?:[^"\\]|\\.)*{}_*[\\=]"#, MESSAGES.join("|"), last_word(name))),
+        )?;
+        read_messages(&mut query);
+        let is_found = self.has_line(query).await?;
+        self.reads_messages |= is_found;
+        Ok(is_found)
     }
 
     /// Returns the query for one test. If its reading needs whole lines, only those are parsed that have its value and
@@ -285,22 +312,31 @@ impl<'a> WordSearch<'a> {
     /// Returns a note if a live node reads words in another way, or not at all.
     fn about_older_nodes(&self) -> Option<&'static str> {
         let seen = self.service.coordinator.seen.borrow();
-        let live = || seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| node);
         if has_node_before(&seen, WORDS_VERSION) {
             return Some(OLDER_NODES);
         }
-        older_readers(&seen).any(|older| live().any(|node| *node == older)).then_some(PLAIN_NODES)
+        (!live_older_readers(&seen).is_empty()).then_some(PLAIN_NODES)
     }
+}
+
+/// Returns the tests for the usual cases of a name that a term lacks.
+fn missing_cases(term: &Term) -> Vec<Test> {
+    let mut cases = Vec::new();
+    for case in term.tests.iter().flat_map(Test::other_cases) {
+        cases.extend((!term.tests.contains(&case) && !cases.contains(&case)).then_some(case));
+    }
+    cases
 }
 
 fn is_level(test: &Test) -> bool {
     matches!(test, Test::Field(name, _) if name == DETECTED_LEVEL)
 }
 
-/// Removes colour codes before the parser `fields`. The filters before it can still use the index.
-fn remove_colours(query: &mut LogExpr) {
-    if let Some(at) = query.stages.iter().position(|stage| matches!(stage, Stage::Fields(_))) {
-        query.stages.insert(at, Stage::Decolorize);
+/// Lets the parser `fields` read the message of a JSON line like a wrapped line.
+fn read_messages(query: &mut LogExpr) {
+    if let Some(Stage::Fields(keys)) = query.stages.iter_mut().rfind(|stage| matches!(stage, Stage::Fields(_))) {
+        keys.retain(|key| !MESSAGES.contains(&key.as_str()));
+        keys.extend(MESSAGES.map(str::to_owned));
     }
 }
 
@@ -309,8 +345,6 @@ fn last_word(name: &str) -> &str {
     name.rsplit(|letter: char| !letter.is_ascii_alphanumeric()).find(|word| !word.is_empty()).unwrap_or_default()
 }
 
-/// The expression for the start of a colour code.
-const COLOUR: &str = r"\x1b\[";
 const OLDER_NODES: &str = "some nodes run an older release that cannot search for words; if only they have some lines, \
                            the answer is marked as incomplete";
 const PLAIN_NODES: &str = "some nodes run an older release that misses escaped words and some fields; if they search \

@@ -304,8 +304,7 @@ pub const MESH_SETTINGS: &str = "mesh_settings";
 pub const ARCHIVE_READ: &str = "archive_read";
 /// The fact of a node that answers requests for footprints, with which metric queries find repeated entries.
 pub const FOOTPRINTS: &str = "footprints";
-/// The fact of a node that finds words behind all escapes, and whose stage `fields` reads pairs after an access log and
-/// chooses among keys.
+/// The fact with the number of a node's [reading](logmesh_protocol::reading::Reading) of words and fields.
 pub const WORDS: &str = "words";
 const MEMBERS: &str = "members";
 const DELETIONS: &str = "deletions";

@@ -22,7 +22,7 @@ use logmesh_logql::{
 use logmesh_protocol::deletion::{self, Deletion, DeletionId};
 use logmesh_protocol::replica::{Input, RequestStage, RequestStatus};
 use logmesh_protocol::time::Timestamp;
-use logmesh_query::{ALL_FIELDS, Texts, conceal, read_query};
+use logmesh_query::{Texts, comments_for, conceal, read_query, without_comments};
 use logmesh_runtime::clock::Clock;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -71,7 +71,7 @@ pub(super) async fn cancel(State(app): State<SharedApp>, request: Request) -> Re
 /// Returns the deletion that a request asks for, and its plain query.
 async fn read_deletion(app: &App, caller: &Caller, params: &Params) -> Result<(Deletion, LogExpr), Refused> {
     let (tenant, text, mut created) = (caller.writable_tenant()?, params.first("text"), Clock::timestamp());
-    let (query, log) = text.map_or_else(|| read_selection(params), |text| read_text(caller, params, text))?;
+    let (query, log) = text.map_or_else(|| read_selection(params), |text| read_text(app, caller, params, text))?;
     if text.is_none() {
         params.required("start")?;
     } else {
@@ -89,7 +89,7 @@ async fn read_deletion(app: &App, caller: &Caller, params: &Params) -> Result<(D
 }
 
 /// Returns the stored form of a text, and a query for the lines that have it.
-fn read_text(caller: &Caller, params: &Params, text: &str) -> Result<(String, LogExpr), Refused> {
+fn read_text(app: &App, caller: &Caller, params: &Params, text: &str) -> Result<(String, LogExpr), Refused> {
     if !caller.grant().has(Right::Admin) {
         let message = "parameter text: only an admin can delete a text, because this also changes the audit trail";
         return Err(Refused::new(StatusCode::FORBIDDEN, message));
@@ -103,7 +103,10 @@ fn read_text(caller: &Caller, params: &Params, text: &str) -> Result<(String, Lo
         return Err(bad(format!("longer than the maximum of {TEXT_BYTES_MAX} bytes; delete a part of it")));
     }
     let filter = LineFilter { op: LineOp::Contains, alternatives: vec![LinePattern::Text(text.to_owned())] };
-    Ok((Texts::conceal(text).map_err(bad)?, LogExpr { stages: vec![Stage::LineFilter(filter)], ..all_streams() }))
+    Ok((
+        Texts::conceal_for(text, app.store.format()).map_err(bad)?,
+        LogExpr { stages: vec![Stage::LineFilter(filter)], ..all_streams() },
+    ))
 }
 
 /// Returns a query whose line filters also see labels and metadata.
@@ -135,11 +138,11 @@ fn read_selection(params: &Params) -> Result<(String, LogExpr), Refused> {
     if query.len() > deletion::QUERY_BYTES_MAX {
         return Err(bad(format!("with hashes in place of its texts, it is {too_long}; divide it")));
     }
-    let comment = if log.stages.iter().any(Stage::extracts) { ALL_FIELDS } else { "" };
+    let comment = comments_for(&log);
     if query.len() + comment.len() > deletion::QUERY_BYTES_MAX {
         return Err(bad(format!("in its stored form, it is {too_long}; divide it")));
     }
-    Ok((query + comment, log))
+    Ok((query + &comment, log))
 }
 
 async fn find(app: &App, tenant: String, id: DeletionId) -> Result<RequestStatus, Refused> {
@@ -235,7 +238,7 @@ fn seconds(text: &str) -> Option<Timestamp> {
 }
 
 fn show(RequestStatus { id, row, stage, .. }: &RequestStatus, texts: &Texts) -> DeleteRequest {
-    let plain = row.query.strip_suffix(ALL_FIELDS).unwrap_or(&row.query);
+    let plain = without_comments(&row.query);
     let mut query = if row.is_secret() { SECRET_QUERY } else { plain }.to_owned();
     texts.blank(&mut query);
     DeleteRequest {

@@ -47,14 +47,11 @@ pub(super) async fn read_addition(app: &App, uri: &Uri) -> Result<Change, Refuse
         .map_err(|error| Refused::bad_request(format!("parameters: {error}")))?;
     let definition = Definition { one_in: params.number("one_in")?, ..definition };
     let table = app.policies.table();
-    let rule = run_blocking(move || Rule::new(&name, with_saved_fields(&table, definition)?));
+    let rule = run_blocking(move || Rule::new(&name, with_saved_fields(&table, definition)?.with_present_reading()));
     let rule = rule.await?.map_err(Refused::bad_request)?;
     let subject = Subject::Rule { name: rule.name.clone() };
     match subject.value(app) {
-        Some(known)
-            if serde_json::from_str::<Definition>(&known).ok().map(Definition::expanded).as_ref()
-                != Some(&rule.definition) =>
-        {
+        Some(known) if !rule.definition.repeats(&known) => {
             let sentence = format!("another rule is named {}; use a new name, and then remove the old rule", rule.name);
             Err(Refused::new(StatusCode::CONFLICT, sentence))
         }

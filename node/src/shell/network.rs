@@ -6,6 +6,7 @@ use std::sync::Arc;
 use logmesh_gossip::{Gossip, Secret, Settings as GossipSettings};
 use logmesh_net::{Identity, Incoming, Net, Settings as NetSettings};
 use logmesh_protocol::id::Boot;
+use logmesh_protocol::reading::Reading;
 use logmesh_protocol::version::Versions;
 use logmesh_query::FOLLOWERS_MAX;
 use logmesh_runtime::announce;
@@ -54,7 +55,7 @@ impl Network {
             (logmesh_runtime::facts::ERASES_TEXTS, "1".to_owned()),
             (logmesh_runtime::facts::PAGERS, "1".to_owned()),
             (announce::FOOTPRINTS, "1".to_owned()),
-            (announce::WORDS, "1".to_owned()),
+            (announce::WORDS, (Reading::PRESENT as u8).to_string()),
             (announce::NAME, config.own.name.clone()),
             ("version", env!("CARGO_PKG_VERSION").to_owned()),
             ("http", http.to_string()),

@@ -21,6 +21,17 @@ pub enum Condition {
     Value(Vec<u8>),
     /// The entry has this field.
     Field(Field),
+    /// The entry has an unusual spelling, and meets this condition. An index of release 0.2.0 does not know which blocks have one.
+    Unusual(Spelling, Box<Condition>),
+}
+
+/// A way of writing that hides words or fields from the keys of an index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spelling {
+    /// A text of the entry [has codes](crate::reading::has_codes).
+    Codes,
+    /// The line is no object, and its pairs are not [plain](crate::reading::has_plain_pairs).
+    Pairs,
 }
 
 impl Condition {

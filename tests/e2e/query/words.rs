@@ -7,6 +7,7 @@ mod habits;
 mod lasting;
 mod saved;
 mod terminal;
+mod wrapped;
 
 use std::collections::BTreeSet;
 

@@ -26,6 +26,7 @@ fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_be52001() {
     let (mesh, records) = upgrade(&release_binary("be52001"), DiskFormat::Six);
     check_shared_features(&mesh, records);
     check_views_and_alerts(&mesh);
+    check_older_words(&mesh);
 }
 
 #[test]
@@ -234,7 +235,7 @@ fn check_views_and_alerts(mesh: &Mesh) {
     }
 }
 
-/// Node c runs 393e3fe, which searches its own records for words, and misses escaped ones.
+/// Node c runs 0.2.0 or 393e3fe, which searches its own records for words, and misses escaped ones.
 fn check_older_words(mesh: &Mesh) {
     let ask = |filter: &str| {
         let query = format!("sum(count_over_time({KEPT} {filter} [1h]))");

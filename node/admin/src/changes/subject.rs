@@ -119,8 +119,19 @@ pub(super) fn parse_terms(text: &str) -> Option<Terms> {
 /// Leaves out the regex of a rule that redacts, because it can be the secret itself.
 fn show_rule(text: &str) -> String {
     let Ok(definition) = serde_json::from_str(text) else { return "(a rule of a later release)".to_owned() };
-    let Definition { action, tenant, selector, regex, preset, replacement, words, filter, one_in, stamps: _ } =
-        Definition::abbreviated(definition);
+    let Definition {
+        action,
+        tenant,
+        selector,
+        regex,
+        preset,
+        replacement,
+        words,
+        filter,
+        one_in,
+        stamps: _,
+        reading: _,
+    } = Definition::abbreviated(definition);
     let regex = regex.map(|regex| if action == Action::Redact { "(not shown)".to_owned() } else { regex });
     let preset = preset.map(|preset| preset.to_string());
     let fields = [

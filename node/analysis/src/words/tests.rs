@@ -90,6 +90,11 @@ fn tests_of_fields_are_read() {
         ("n:5xx", r#"| fields | n=~"5[0-9xX][0-9xX]""#),
         ("n:50?", r#"| fields | n=~"(?is)50.""#),
         ("_missing_:n", r#"| fields | n="""#),
+        ("n: 7", r#"| fields | n="7" or |* "n: 7""#),
+        ("user: ann", r#"| fields | user=~"(?i)ann" or |* "user: ann""#),
+        ("level: warn slow", r#"|* "slow" | detected_level="warn""#),
+        ("write: disk full", r#"|* "write" |* "disk" |* "full""#),
+        ("error: timeout", r#"|* "error" |* "timeout""#),
         ("n=7", r#"| fields | n="7" or |* "n=7""#),
         (r#""n":7"#, r#"| fields | n="7" or |* "n\":7""#),
         ("ip:10.0.0.0/8", r#"| fields | ip="10.0.0.0/8" or ip=ip("10.0.0.0/8")"#),
@@ -205,7 +210,7 @@ proptest! {
         let Ok(mut words) = Words::read(&text) else { return Ok(()) };
         for term in words.terms_mut() {
             match (term.tests[0].clone(), reading) {
-                (Test::Field(name, value), 1) => term.tests[0] = Test::Label(name, value),
+                (Test::Field(name, value), 1) => term.tests[0] = Test::Label(label_of(&name), value),
                 (_, 2) => term.tests.append(&mut term.others),
                 _ => {}
             }

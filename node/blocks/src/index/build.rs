@@ -3,8 +3,9 @@
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
-use logmesh_base::condition::{DECODINGS_MAX, FieldSource};
+use logmesh_base::condition::{DECODINGS_MAX, FieldSource, Spelling};
 use logmesh_base::escapes::{has_escaped_letters, with_plain_letters};
+use logmesh_base::reading::{has_codes, has_plain_pairs, is_object};
 use logmesh_base::varint::take_bytes;
 use memchr::{memchr, memchr2_iter};
 use twox_hash::XxHash3_64;
@@ -16,7 +17,7 @@ use super::terms::{
     FOLDED, GRAM_BITS, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, Wanted, address_hash, gram_key, hash, id_key,
     junction_gram, key, kind_of_value,
 };
-use super::{Kind, SETS, Summary, VERSION};
+use super::{Kind, SETS, Summary, VERSION, lacks};
 use crate::bytes::Values;
 use crate::rows::Rows;
 
@@ -24,6 +25,10 @@ use crate::rows::Rows;
 pub(crate) struct IndexBuilder {
     /// The fields of the current block.
     pub(crate) fields: FieldRanges,
+    /// Whether the current block has [`Spelling::Pairs`].
+    pub(crate) has_unusual_pairs: bool,
+    /// Whether it has [`Spelling::Codes`].
+    has_codes: bool,
     /// A scanner for each [`Wanted`].
     scanners: [Scanner; 3],
     keys: Keys,
@@ -52,10 +57,22 @@ pub struct EncodedIndex {
 
 impl Default for IndexBuilder {
     fn default() -> Self {
-        let (fields, summaries, sets) = Default::default();
+        let (fields, summaries, sets, has_unusual_pairs, has_codes) = Default::default();
         let scanners = WANTED.map(Scanner::new);
         let (keys, texts, seed) = (Keys::new(), Recent::new(), RandomState::new().hash_one(0));
-        Self { fields, scanners, keys, texts, seed, columns: 0, summaries, sets, stored_bytes: 0 }
+        Self {
+            fields,
+            has_unusual_pairs,
+            has_codes,
+            scanners,
+            keys,
+            texts,
+            seed,
+            columns: 0,
+            summaries,
+            sets,
+            stored_bytes: 0,
+        }
     }
 }
 
@@ -80,6 +97,8 @@ impl IndexBuilder {
             return;
         }
         self.add_text(Wanted::AllButGrams, b"", line);
+        self.has_unusual_pairs =
+            self.has_unusual_pairs || !(is_object(line.trim_ascii_start()) || has_plain_pairs(line));
         if line.trim_ascii_start().starts_with(b"{") {
             self.fields.add_unknown(FieldSource::Json);
         }
@@ -140,6 +159,10 @@ impl IndexBuilder {
         let text_bytes = rows.text.len() + rows.metadata.iter().map(|metadata| metadata.len()).sum::<usize>();
         let (mut summary, keys) = self.keys.finish(text_bytes, stored_bytes);
         summary.fields = std::mem::take(&mut self.fields).finish();
+        for (has, spelling) in [(&mut self.has_codes, Spelling::Codes), (&mut self.has_unusual_pairs, Spelling::Pairs)]
+        {
+            summary.folded |= if std::mem::take(has) { 0 } else { lacks(spelling) };
+        }
         self.summaries.push(summary);
         self.sets.iter_mut().zip(keys).for_each(|(set, keys)| set.push(keys));
         self.stored_bytes += stored_bytes;
@@ -222,6 +245,7 @@ impl IndexBuilder {
     fn drain(&mut self, wanted: Wanted) {
         let scanner = &mut self.scanners[wanted as usize];
         let text = &scanner.text;
+        self.has_codes = self.has_codes || has_codes(text);
         for at in memchr2_iter(FOLDED[0].as_bytes()[0], FOLDED[1].as_bytes()[0], text) {
             let found = FOLDED.iter().position(|folded| text[at..].starts_with(folded.as_bytes()));
             self.keys.summary.folded |= found.map_or(0, |bit| 1 << bit);

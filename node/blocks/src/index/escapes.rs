@@ -1,5 +1,6 @@
 //! Decodes the quoted strings of a text that have escapes, as the parsers of JSON and logfmt do.
 
+use logmesh_base::reading::json_escape;
 use memchr::{memchr, memchr2, memrchr};
 
 /// Calls `visit` with the content of each quoted string that has a backslash, before its escapes are decoded.
@@ -39,35 +40,9 @@ pub(super) fn decode(string: &[u8]) -> Vec<u8> {
 pub(crate) fn push_decoded(mut rest: &[u8], out: &mut Vec<u8>) {
     while let Some(at) = memchr(b'\\', rest) {
         out.extend_from_slice(&rest[..at]);
-        let (character, len) = escape(&rest[at..]).unwrap_or(('\\', 1));
+        let (character, len) = json_escape(&rest[at..]).unwrap_or(('\\', 1));
         out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
         rest = &rest[at + len..];
     }
     out.extend_from_slice(rest);
-}
-
-/// Returns the character and the length of the escape at the start of `text`.
-pub(crate) fn escape(text: &[u8]) -> Option<(char, usize)> {
-    let unit = |at: usize| {
-        let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
-        digits.iter().try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)?))
-    };
-    let simple = match *text.get(1)? {
-        b'b' => '\u{8}',
-        b'f' => '\u{c}',
-        b'n' => '\n',
-        b'r' => '\r',
-        b't' => '\t',
-        byte @ (b'"' | b'\\' | b'/' | b'\'') => char::from(byte),
-        _ => {
-            let (code, len) = match (unit(0)?, unit(6)) {
-                (high @ 0xd800..=0xdbff, Some(low @ 0xdc00..=0xdfff)) => {
-                    (0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00), 12)
-                }
-                (code, _) => (code, 6),
-            };
-            return Some((char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER), len));
-        }
-    };
-    Some((simple, 2))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use logmesh_base::condition::{Condition, Field, FieldSource};
+use logmesh_base::condition::{Condition, Field, FieldSource, Spelling};
 use memchr::memmem;
 
 use super::fields::id_of;
@@ -11,7 +11,7 @@ use super::terms::{
     FOLDED, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, address_hash, gram_key, hash, id_key, junction_gram, key,
     kind_of_value,
 };
-use super::{ID_SET, Index, Indexed, Kind};
+use super::{ID_SET, Index, Indexed, Kind, lacks};
 
 /// A condition, compiled for indexes.
 #[derive(Debug)]
@@ -37,6 +37,8 @@ enum Test {
     LongerId(usize),
     /// The block has the character of [`FOLDED`] with this index.
     Folded(usize),
+    /// The block may have this spelling.
+    Unusual(Spelling),
     Label(String, Option<String>),
     /// The block has this field. If it has no list of its fields, the test for the words of the name decides.
     Field(u32, Field, Box<Test>),
@@ -88,6 +90,7 @@ impl Candidates<'_> {
             }
             Test::LongerId(len) => summary.longest > *len,
             Test::Folded(bit) => summary.folded >> bit & 1 == 1,
+            Test::Unusual(spelling) => summary.folded & lacks(*spelling) == 0,
             Test::Label(name, value) => self.indexed.has_label(block, name, value.as_deref()),
             Test::Field(_, field, name) if summary.fields.is_unknown(field.source) => self.passes(name, block),
             Test::Field(id, field, _) => summary.fields.may_have(*id, field),
@@ -116,6 +119,7 @@ impl Compiler {
             Condition::All(parts) => all(parts.iter().map(|part| self.compile(part))),
             Condition::Any(parts) => any(parts.iter().map(|part| self.compile(part))),
             Condition::StreamLabel(name, value) => Test::Label(name.clone(), value.clone()),
+            Condition::Unusual(spelling, inner) => all([Test::Unusual(*spelling), self.compile(inner)]),
             Condition::Text(text) => self.text(text),
             Condition::Value(value) => self.text(&[b"\"", &value[..], b"\""].concat()),
             Condition::Field(field) => Test::Field(id_of(field), field.clone(), Box::new(self.name(field))),

@@ -241,3 +241,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn any_block_of_an_older_index_may_have_an_unusual_spelling() {
+    let stored = Stored::new(&["a=1", "a=1, b=2", "\x1b[1ma"].map(|line| vec![line.to_owned()]), false);
+    let mut older = Index::open(&stored.0.bytes[..stored.0.head_bytes], stored.1).unwrap();
+    older.blocks.iter_mut().for_each(|summary| summary.folded = 0);
+    for (spelling, block) in [(Spelling::Pairs, 1), (Spelling::Codes, 2)] {
+        let condition = Condition::Unusual(spelling, Box::new(Condition::ALWAYS));
+        assert_eq!(stored.candidates(&condition), [block]);
+        assert!(Probe::new(&condition).unwrap().candidates(&older, &stored).includes(0));
+    }
+}

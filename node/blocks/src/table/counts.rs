@@ -154,7 +154,8 @@ pub(crate) fn empty_excerpt(syntax: Syntax) -> &'static [u8] {
 pub(crate) fn template(syntax: Syntax, head: &[u8], shorten: &dyn Shorten) -> Result<Option<Template>, BlockError> {
     let ([_, flags], mut input) = head.split_first_chunk().ok_or(BlockError::Damaged)?;
     let (values_max, Some(need)) = (take_u64(&mut input)?, shorten.lines(syntax)) else { return Ok(None) };
-    let needs_rows = flags & 1 != 0 && need.has_hidden_fields || flags & 2 != 0 && !need.skips_malformed;
+    let needs_rows =
+        flags & 1 != 0 && need.has_hidden_fields || flags & 2 != 0 && (!need.skips_malformed || shorten.reads_text());
     if needs_rows || values_max > need.values_max as u64 {
         return Ok(None);
     }

@@ -1,6 +1,7 @@
 //! Adds the columns of a table of lines to the index. This is cheaper than adding the lines, because keys and values repeat.
 
 use logmesh_base::condition::FieldSource;
+use logmesh_base::reading::{has_plain_pairs, has_signs, is_plain_value};
 use logmesh_base::rows::Syntax;
 
 use super::{Form, walk};
@@ -17,7 +18,15 @@ pub(super) fn add_field(index: &mut IndexBuilder, syntax: Syntax, leads: &[&[u8]
     let mut path = Vec::from_iter(leads.iter().map(|lead| walk::key(syntax, lead)));
     let mut all = FieldValues::NONE;
     leads.iter().for_each(|lead| index.add_part(lead));
-    index.add_column(values, |value| add_value(&mut all, form, value));
+    let has_values = syntax == Syntax::Logfmt && form != Form::Key;
+    let mut is_unusual = index.has_unusual_pairs || (has_values && path.iter().any(|key| has_signs(key)));
+    index.add_column(values, |value| {
+        add_value(&mut all, form, value);
+        if has_values && form != Form::Quoted && !is_unusual {
+            is_unusual = if form == Form::Rest { !has_plain_pairs(value) } else { !is_plain_value(value) };
+        }
+    });
+    index.has_unusual_pairs = is_unusual;
     // Logfmt finds pairs within the strings of JSON.
     let has_pair = |text: &[u8]| text.iter().skip_while(|byte| **byte > b' ').any(|byte| *byte == b'=');
     let has_pairs = || memchr::memchr(b'=', values.buffer).is_some() && values.iter().any(has_pair);
@@ -55,12 +64,14 @@ fn add_members(
     Some(())
 }
 
-/// Adds a value, unless parsers skip it.
+/// Adds a value, unless all parsers skip it.
 #[inline]
 fn add_value(values: &mut FieldValues, form: Form, value: &[u8]) {
     match form {
         Form::Literal if value == b"null" => {}
-        Form::Quoted | Form::Number | Form::Literal | Form::Word | Form::Prefixed => values.add(value),
-        Form::Nested | Form::Key | Form::Malformed | Form::Rest | Form::Object => {}
+        Form::Quoted | Form::Number | Form::Literal | Form::Word | Form::Malformed | Form::Prefixed => {
+            values.add(value)
+        }
+        Form::Nested | Form::Key | Form::Rest | Form::Object => {}
     }
 }

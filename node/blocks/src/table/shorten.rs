@@ -1,6 +1,7 @@
 //! Shortens the rows of a table to the values that a query needs. Reads only the columns of these values and their
 //! presence, unless the order of a row's fields matters.
 
+use logmesh_base::reading::{has_signs, is_plain_value};
 use logmesh_base::rows::{Detached, Excerpts, LineNeed, Need, Shorten, Syntax, ValueNeed, Wrapped};
 use logmesh_base::varint::put_bytes;
 
@@ -204,7 +205,7 @@ impl<'a, 'f> Plan<'a, 'f> {
     }
 
     fn add_fields(&mut self) -> Result<(), BlockError> {
-        let (table, mut path, mut parent) = (self.table, Vec::new(), 0);
+        let (table, shorten, mut path, mut parent) = (self.table, self.shorten, Vec::new(), 0);
         // Whether the query needs nothing within each object, once that is known.
         let mut is_unneeded = vec![None; table.objects.len()];
         for (at, field) in table.fields.iter().enumerate() {
@@ -221,10 +222,16 @@ impl<'a, 'f> Plan<'a, 'f> {
             }
             let is_exact = self.need.has_hidden_fields && field.has_pairs;
             if is_exact {
-                self.add_hidden(field)?;
+                self.add_whole(field, |value| shorten.hides_fields(value))?;
             }
             path.push(walk::key(table.syntax, table.text(field.lead)));
-            match self.need_of(field.form, &path) {
+            let need = self.need_of(field.form, &path);
+            if let Some(is_unusual) = self.test_in_text(field.form, need)
+                && !table.column(&field.cells)?.1.is_plain(self.frames, field.cells.count)?
+            {
+                self.add_whole(field, is_unusual)?;
+            }
+            match need {
                 Need::Nothing => {}
                 Need::Value(need) => {
                     self.is_needed[at] = true;
@@ -248,11 +255,21 @@ impl<'a, 'f> Plan<'a, 'f> {
     }
 
     fn need_of(&self, form: Form, path: &[&[u8]]) -> Need<'a> {
-        match (form == Form::Malformed, self.need.skips_malformed) {
+        match (form == Form::Malformed && !self.shorten.reads_text(), self.need.skips_malformed) {
             (false, _) if !path.iter().any(|key| self.may_matter(key)) => Need::Nothing,
             (false, _) => self.shorten.field(self.table.syntax, path),
             (true, true) => Need::Nothing,
             (true, false) => Need::Line,
+        }
+    }
+
+    /// Returns a test for the values whose rows are needed whole, if the query reads logfmt as ordinary text.
+    fn test_in_text(&self, form: Form, need: Need<'_>) -> Option<fn(&[u8]) -> bool> {
+        match (form, need) {
+            _ if !self.shorten.reads_text() => None,
+            (Form::Word | Form::Malformed, Need::Value(_)) => Some(|value| !is_plain_value(value)),
+            (Form::Malformed, Need::Nothing) => Some(has_signs),
+            _ => None,
         }
     }
 
@@ -262,14 +279,14 @@ impl<'a, 'f> Plan<'a, 'f> {
         // A word is a whole run of letters and digits, so `ms` does not make the members of `items` candidates.
         let is_word = |run: &[u8]| words.iter().any(|word| equal(word, run));
         key.split(|byte| !byte.is_ascii_alphanumeric()).any(is_word)
-            || key.iter().any(|byte| matches!(byte, b'\\' | b'='))
+            || key.iter().any(|byte| matches!(byte, b'\\' | b'#' | b'='))
     }
 
-    /// Finds the rows in which the value of a field may have a needed field inside.
-    fn add_hidden(&mut self, field: &Field) -> Result<(), BlockError> {
+    /// Finds the rows in which the value of a field `needs_line`.
+    fn add_whole(&mut self, field: &Field, needs_line: impl Fn(&[u8]) -> bool) -> Result<(), BlockError> {
         let (members, count) = (self.table.members(self.frames, &field.cells, self.rows)?, field.cells.count);
         let coded = self.table.column(&field.cells)?.1.code(self.frames, (&members.rows, count))?;
-        let hides = Vec::from_iter((0..coded.len() as u32).map(|code| self.shorten.hides_fields(coded.value(code))));
+        let hides = Vec::from_iter((0..coded.len() as u32).map(|code| needs_line(coded.value(code))));
         for at in (0..members.rows.len(count)).filter(|at| hides[coded.of.as_ref().map_or(0, |of| of[*at] as usize)]) {
             self.whole.add_row(self.rows.row(members.place(at)));
         }
@@ -285,7 +302,8 @@ impl<'a, 'f> Plan<'a, 'f> {
         }
         let has_pairs = self.need.has_hidden_fields && field.has_pairs;
         table.visit_rest(self.frames, field, &candidates, &mut |row, path, form, value| {
-            match self.need_of(form, path) {
+            let need = self.need_of(form, path);
+            match need {
                 Need::Nothing => {}
                 Need::Value(_) => {
                     self.is_needed[at] = true;
@@ -293,7 +311,9 @@ impl<'a, 'f> Plan<'a, 'f> {
                 }
                 Need::Line => self.whole.add_row(row as u32),
             }
-            if has_pairs && shorten.hides_fields(value) {
+            if (has_pairs && shorten.hides_fields(value))
+                || self.test_in_text(form, need).is_some_and(|test| test(value))
+            {
                 self.whole.add_row(row as u32);
             }
         })

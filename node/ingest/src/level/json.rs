@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use super::bytes::{quoted_len, split_while};
 use super::names::{self, Key, Place};
-use super::{LEVEL_SCAN_BYTES, Level, access};
+use super::transport::is_level_text;
+use super::{LEVEL_SCAN_BYTES, Level, Sought, access};
 use crate::text::without_colours;
 
 /// Returns whether `text` begins like an object with a field.
@@ -15,7 +16,11 @@ pub(super) fn is_object(text: &[u8]) -> bool {
 
 /// Returns the level of an object. If no field states it, `of_text` gets the message, and whether that is a whole line.
 #[inline]
-pub(super) fn level(object: &[u8], of_text: impl Fn(&[u8], bool) -> Option<Level>) -> Option<Level> {
+pub(super) fn level(
+    object: &[u8],
+    sought: Sought,
+    of_text: impl Fn(&[u8], bool, Sought) -> Option<Level>,
+) -> Option<Level> {
     let mut clues = Clues::default();
     let mut fields = Fields { rest: &object[1..] };
     while let Some((name, value)) = fields.next() {
@@ -32,7 +37,7 @@ pub(super) fn level(object: &[u8], of_text: impl Fn(&[u8], bool) -> Option<Level
             _ => clues.on_field(name, value),
         }
     }
-    clues.level(of_text)
+    clues.level(sought, of_text)
 }
 
 /// The sources of a level besides the field `level`, from strong to weak.
@@ -65,11 +70,26 @@ struct Clues<'l> {
     message: Option<(&'l [u8], bool)>,
     /// The most severe level that is the value of any other field, as in `"result":"error"`.
     word: Option<Level>,
+    /// The level of a field such as `levelText`.
+    named: Option<Level>,
+    /// The field `level` with a number of Windows, which counts only beside the id of an event.
+    of_windows: Option<Level>,
+    is_windows: bool,
+    /// Whether the journal has given the line a default priority.
+    has_default: bool,
 }
 
 impl<'l> Clues<'l> {
     fn on_number(&mut self, key: Key, value: &[u8]) {
         self.note(Rank::Number, key.level(value));
+        self.of_windows = match (key, value) {
+            (Key::Level, b"1") => Some(Level::Critical),
+            (Key::Level, b"2") => Some(Level::Error),
+            (Key::Level, b"3") => Some(Level::Warn),
+            (Key::Level, b"0" | b"4") => Some(Level::Info),
+            (Key::Level, b"5") => Some(Level::Debug),
+            _ => self.of_windows,
+        };
         self.small_number = self.small_number.or_else(|| Key::Severity.level(value).filter(|_| value.len() == 1));
     }
 
@@ -82,6 +102,11 @@ impl<'l> Clues<'l> {
     }
 
     fn on_scalar(&mut self, name: &[u8], value: &'l [u8], is_text: bool) {
+        self.is_windows |= matches!(name, b"EventID" | b"ProviderName" | b"eventRecordID");
+        self.has_default |= name == b"PRIORITY" && matches!(value, b"3" | b"5");
+        if is_level_text(name) {
+            self.named = of_name(value);
+        }
         match name {
             // MongoDB
             b"s" => self.initial = names::of_value(value),
@@ -138,15 +163,22 @@ impl<'l> Clues<'l> {
         }
     }
 
-    fn level(self, of_text: impl Fn(&[u8], bool) -> Option<Level>) -> Option<Level> {
-        let stated = self.initial.filter(|_| self.is_mongodb).or(self.best.map(|(_, level)| level));
-        let stated = stated.or(self.small_number.filter(|_| self.is_gelf));
+    fn level(self, sought: Sought, of_text: impl Fn(&[u8], bool, Sought) -> Option<Level>) -> Option<Level> {
+        let of_gelf = self.small_number.filter(|_| self.is_gelf);
+        let mut stated = self.initial.filter(|_| self.is_mongodb).or(self.best.map(|(_, level)| level)).or(of_gelf);
+        if sought != Sought::First && self.best.is_none_or(|(rank, _)| rank >= Rank::Number) {
+            let line = self.message.filter(|_| self.has_default || matches!(of_gelf, Some(Level::Info | Level::Error)));
+            let own = line.and_then(|(line, _)| of_text(&unescaped(line), true, Sought::Stated));
+            let own = self.named.or(own).filter(|level| *level != Level::Unknown);
+            stated = own.or(stated).or(self.of_windows.filter(|_| self.is_windows));
+        }
+        let word = self.word.filter(|_| sought != Sought::Stated);
         let of_words = || match self.message {
-            Some((line, true)) => of_text(&unescaped(line), true),
+            Some((line, true)) => of_text(&unescaped(line), true, sought),
             Some((message, false)) => {
-                of_text(&unescaped(&message[..message.len().min(2 * LEVEL_SCAN_BYTES)]), false).or(self.word)
+                of_text(&unescaped(&message[..message.len().min(2 * LEVEL_SCAN_BYTES)]), false, sought).or(word)
             }
-            None => self.word,
+            None => word,
         };
         stated.or(self.status.filter(|_| self.is_request)).or_else(of_words).or(self.status)
     }

@@ -7,7 +7,7 @@ use aho_corasick::{AhoCorasick, Input, Match, MatchKind, Span};
 
 use super::bytes::{quoted_len, split_word};
 use super::names::{self, Key, Place};
-use super::{ESCAPE, LEVEL_SCAN_BYTES, Level, access};
+use super::{ESCAPE, LEVEL_SCAN_BYTES, Level, Sought, access};
 use crate::text::without_colours;
 
 /// The role of a text.
@@ -22,15 +22,15 @@ pub(super) enum Text {
 
 /// Returns the level of the strongest evidence in `line`. `likely` is that of the header.
 #[inline(always)]
-pub(super) fn find(line: &[u8], text: Text, likely: Option<Level>) -> Option<Level> {
-    Search::shared().next(line, 0).map_or(likely, |first| weigh(line, text, likely, first))
+pub(super) fn find(line: &[u8], text: Text, likely: Option<Level>, sought: Sought) -> Option<Level> {
+    Search::shared().next(line, 0).map_or(likely, |first| weigh(line, text, likely, sought, first))
 }
 
 /// Weighs all matches, from the first one on.
 #[inline(never)]
-fn weigh(line: &[u8], text: Text, likely: Option<Level>, first: Match) -> Option<Level> {
+fn weigh(line: &[u8], text: Text, likely: Option<Level>, sought: Sought, first: Match) -> Option<Level> {
     if memchr::memchr(ESCAPE, line).is_some() {
-        return find(&without_colours(line), text, likely);
+        return find(&without_colours(line), text, likely, sought);
     }
     let mut best = likely.map(|level| (Evidence::Likely, level));
     let mut scan = Scan { line, text, unquoted: 0, has_method: None };
@@ -46,7 +46,7 @@ fn weigh(line: &[u8], text: Text, likely: Option<Level>, first: Match) -> Option
         }
         next = Search::shared().next(line, found.end());
     }
-    best.map(|(_, level)| level)
+    best.filter(|(evidence, _)| sought != Sought::Stated || *evidence >= Evidence::Likely).map(|(_, level)| level)
 }
 
 /// The kinds of evidence for a level, from weak to strong.

@@ -1,9 +1,10 @@
 //! Tests of the detection of levels. The lines are in `cases.txt`.
 
+use logmesh_base::record::{Labels, metadata_pairs, put_metadata};
 use proptest::prelude::{prop_assert_eq, proptest};
 use proptest::sample::select;
 
-use super::{ENTRY_BYTES_MAX, LEVEL_SCAN_BYTES, Level};
+use super::{ENTRY_BYTES_MAX, LEVEL_SCAN_BYTES, Level, with_first_level};
 
 #[test]
 fn levels_are_detected_in_lines() {
@@ -24,6 +25,36 @@ fn a_prefix_of_syslog_or_of_a_container_changes_no_level() {
             ("debug", "\x1b[36mDBG\x1b[0m an error"),
         ];
         check(lines.map(|(level, line)| (level, format!("{prefix}{line}"))));
+    }
+}
+
+#[test]
+fn a_stated_level_beats_a_default_and_the_first_reading_stays() {
+    let (info, journal) = ("level=info severity=info", "level=error priority=3");
+    for (metadata, line, first, second) in [
+        (info, r#"level=error msg="no db""#, "info", "error"),
+        (info, r#"192.0.2.4 - - [25/Dec/2026:10:00:00 +0000] "GET / HTTP/1.1" 502 5"#, "info", "error"),
+        (info, "#033[33mWRN#033[0m slow", "info", "warn"),
+        (info, "error counters are reset, the last ERROR is gone", "info", "info"),
+        (journal, "level=info msg=ready", "error", "info"),
+        (journal, r#"{"msg":"no user info"}"#, "error", "error"),
+        ("level=critical severity=crit", "level=info", "critical", "critical"),
+        ("level=info", "level=error", "info", "info"),
+        ("level=4 levelText=Information", "Done. Error code 0.", "error", "info"),
+        ("", r#"{"level":4,"levelText":"Information","message":"Done. Error code 0."}"#, "error", "info"),
+        ("", r#"{"EventID":7,"Level":3,"Message":"slow"}"#, "unknown", "warn"),
+        ("", r#"{"PRIORITY":"3","MESSAGE":"level=info msg=ready"}"#, "error", "info"),
+        ("", r#"{"level":3,"short_message":"INFO ready"}"#, "error", "info"),
+        ("", "<30>Jul  1 10:00:00 web-1 api[12]: level=error", "info", "error"),
+        ("", r#"<30>1 2026-07-01T10:00:00Z web api 12 - - {"level":"warn"}"#, "info", "warn"),
+    ] {
+        let pairs = Vec::from_iter(metadata.split(' ').filter_map(|pair| pair.split_once('=')));
+        let given = pairs.iter().find_map(|(name, value)| Level::of_field(name, value));
+        let level = Level::revised(given, &pairs, line.as_bytes());
+        let mut stored = level.metadata().to_vec();
+        pairs.iter().for_each(|(name, value)| put_metadata(&mut stored, name, value));
+        let former = with_first_level(&Labels::new([]), &stored, line.as_bytes()).unwrap_or(stored);
+        assert_eq!((metadata_pairs(&former)[0].1, level.name()), (first, second), "{line}");
     }
 }
 

@@ -5,8 +5,9 @@ use logmesh_analysis::capture::Capture;
 use logmesh_analysis::words::{Words, all_streams, is_meant_as_logql};
 use logmesh_logql::{
     ERROR, Expr, FieldLimit, LabelFilter, LineFilter, LineOp, LogExpr, MatchOp, Matcher, ParseError, Predicate, Stage,
-    needed_labels, parse,
+    needed_labels, parse, reads_level,
 };
+use logmesh_protocol::reading::Reading;
 use logmesh_protocol::record::DETECTED_LEVEL;
 use parking_lot::Mutex;
 
@@ -14,13 +15,14 @@ use parking_lot::Mutex;
 #[derive(Debug)]
 pub(super) struct Condition {
     log: LogExpr,
+    reading: Reading,
     /// Compiled copies that no delivery uses. Each has buffers, and compiling one can take longer than a push.
     spare: Mutex<Vec<Predicate>>,
 }
 
 impl Condition {
     /// Checks stages such as `| json | status="200"`.
-    pub(super) fn new(filter: &str) -> Result<Self, String> {
+    pub(super) fn new(filter: &str, reading: Reading) -> Result<Self, String> {
         let log = read(filter)?;
         let is_template = |stage: &&Stage| matches!(stage, Stage::LineFormat(_) | Stage::LabelFormat(_));
         let templates = String::from_iter(log.stages.iter().filter(is_template).map(Stage::to_string));
@@ -32,8 +34,9 @@ impl Condition {
         if !log.stages.iter().any(|stage| stage.is_filter() && !is_empty(stage)) {
             return Err("filter: it tests nothing, and therefore matches every line".to_owned());
         }
-        let compiled = Predicate::new(&log, FieldLimit::Unnamed).map_err(|error| format!("filter: {error}"))?;
-        Ok(Self { log, spare: Mutex::new(vec![compiled]) })
+        let compiled =
+            Predicate::reading(&log, FieldLimit::Unnamed, reading).map_err(|error| format!("filter: {error}"))?;
+        Ok(Self { log, reading, spare: Mutex::new(vec![compiled]) })
     }
 
     /// Tells whether a record can pass because it lacks a text. Labels for which `is_intact` holds do not count.
@@ -56,7 +59,9 @@ impl Condition {
     /// Returns a compiled filter for one thread.
     pub(super) fn lend(&self) -> Predicate {
         let spare = self.spare.lock().pop();
-        spare.unwrap_or_else(|| Predicate::new(&self.log, FieldLimit::Unnamed).expect("it has compiled before"))
+        spare.unwrap_or_else(|| {
+            Predicate::reading(&self.log, FieldLimit::Unnamed, self.reading).expect("it has compiled before")
+        })
     }
 
     /// Keeps a result of [`Condition::lend`] for the next delivery.
@@ -71,6 +76,11 @@ impl Condition {
 /// Returns the names of the labels and fields that a filter reads, or `None` if it is invalid or may read any.
 pub(super) fn tested_names(filter: &str) -> Option<Vec<String>> {
     needed_labels(&read(filter).ok()?.stages)
+}
+
+/// Tells whether a filter has words or `fields`, or tests the detected level.
+pub(super) fn depends_on_reading(filter: &str) -> bool {
+    read(filter).is_ok_and(|log| log.stages.iter().any(Stage::is_addition) || reads_level(&log.stages))
 }
 
 fn excludes_value(filter: &LabelFilter, is_intact: &dyn Fn(&str) -> bool) -> bool {

@@ -5,11 +5,16 @@
 
 use std::sync::LazyLock;
 
-/// The regex. Rules store it in place of the preset, so a change must still find everything that it finds.
+/// The regex. Rules store it in place of the preset, and those that drop use it as it is, so it must not change.
 pub(super) static PASSWORD: LazyLock<String> =
     LazyLock::new(|| regex(&[&NARROW_FORMS[..], &FORMS, &FURTHER_FORMS].concat()));
 /// The regex that rules of release 393e3fe have stored for the preset.
 pub(super) static FORMER_PASSWORD: LazyLock<String> = LazyLock::new(|| regex(&FORMS));
+
+/// Returns the regex with which the preset redacts.
+pub(super) fn redacting() -> String {
+    regex(&[&NARROW_FORMS[..], &UNSTORED_FORMS, &FORMS, &FURTHER_FORMS].concat())
+}
 
 /// Returns regexes that together match the same lines as [`PASSWORD`], which is too long for a delete request.
 pub(super) fn short_regexes() -> Vec<String> {
@@ -55,6 +60,20 @@ const NARROW_FORMS: [&str; 5] = [
     ),
     r#"NAME""\s*:\s*""(?P<secret_or_csv>[^"]+)"#,
     r#"password:\s+(?:&[a-z0-9_]+|!!str)\s+(?P<secret_or_anchored>WORD)"#,
+];
+
+/// Forms that [`PASSWORD`] lacks.
+const UNSTORED_FORMS: [&str; 2] = [
+    // An index, as in the forms of Rails and PHP.
+    concat!(
+        r#"\[[:"']?[a-z0-9_-]*NAME["']?\](?:\[[a-z0-9]*\])?(?:=(?P<secret_or_indexed>[^\s&"'\\>][^\s&"\\]*)"#,
+        r#"|["']?\s*(?:=>|[=:])\s*\[?(?:"(?P<secret_or_indexed_double>[^"\s,}\\](?:DOUBLE)?)"|'(?P<secret_or_indexed_single>SINGLE)'))"#,
+    ),
+    // A string with a prefix or a type, as Python and Rust print it.
+    concat!(
+        r#"NAME["']?(?:\s*(?:=>|[=:])|', )\s*\[?(?:[a-z]+\(b?|[bu]r?|rb?)"#,
+        r#"(?:"(?P<secret_or_typed_double>[^"\s,}\\](?:DOUBLE)?)"|'(?P<secret_or_typed_single>SINGLE)')"#,
+    ),
 ];
 
 /// If two forms match at the same position, the first wins. These must not change, because [`FORMER_PASSWORD`] has them.

@@ -4,10 +4,11 @@ use std::fmt;
 use std::ops::Range;
 
 use clap::ValueEnum;
+use logmesh_protocol::reading::Layers;
 use regex::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
-use super::password::PASSWORD;
+use super::password::redacting;
 
 /// A built-in pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
@@ -35,6 +36,10 @@ impl fmt::Display for Preset {
 pub(super) struct Pattern {
     regex: Regex,
     secret: Secret,
+    /// Whether secrets are also replaced behind colours and escapes.
+    decodes: bool,
+    /// Whether a secret is the whole value of its key, whatever characters it has.
+    takes_values: bool,
 }
 
 /// The part of a match that is replaced.
@@ -62,21 +67,21 @@ impl Pattern {
         let names = || regex.capture_names().map(Option::unwrap_or_default);
         let alternatives = names().enumerate().filter(|(_, name)| name.starts_with("secret_or_")).map(|(at, _)| at);
         let groups = names().position(|name| name == "secret").map(|at| [at].into_iter().chain(alternatives).collect());
-        Ok(Self { secret: groups.map_or(Secret::Whole, Secret::Groups), regex })
+        Ok(Self { secret: groups.map_or(Secret::Whole, Secret::Groups), regex, decodes: false, takes_values: false })
     }
 
     /// Compiles a preset.
     pub(super) fn of_preset(preset: Preset) -> Self {
-        let compile = |regex: &str| Self::new(regex).expect("the tests compile all presets");
+        let compile = |regex: &str| Self { decodes: true, ..Self::new(regex).expect("the tests compile all presets") };
         match preset {
             Preset::Card => Self { secret: Secret::Card, ..compile(CARD) },
             Preset::Email => compile(&EMAIL.replace("ESCAPED_LETTER", ESCAPED_LETTER)),
             Preset::Bearer => compile(BEARER),
-            Preset::Password => compile(&PASSWORD),
+            Preset::Password => Self { takes_values: true, ..compile(&redacting()) },
         }
     }
 
-    /// Returns whether `text` contains a match.
+    /// Returns whether `text` contains a match as it stands. Stored rules that drop rely on this.
     pub(super) fn is_match(&self, text: &str) -> bool {
         self.find(text, 0).is_some()
     }
@@ -102,7 +107,62 @@ impl Pattern {
         (copied > 0).then(|| replaced + &text[copied..])
     }
 
+    /// Returns the places of the secrets, in the order of their starts. They can overlap.
     fn secrets(&self, text: &str) -> Vec<Range<usize>> {
+        let mut secrets = self.plain_secrets(text);
+        if !self.decodes {
+            return secrets;
+        }
+        let mut layers = Layers::new(text.as_bytes());
+        if layers.peel_colours() {
+            // The first search has taken colour codes for parts of these secrets.
+            let exact = self.secrets_in(&layers);
+            let next = |at: usize| exact.get(exact.partition_point(|exact| exact.end <= at));
+            secrets.retain(|secret| next(secret.start).is_none_or(|exact| exact.start >= secret.end));
+            secrets.extend(exact);
+        }
+        while layers.peel() {
+            let mut end = 0;
+            for secret in self.secrets_in(&layers) {
+                if secret.end > end {
+                    end = self.end_of(text, secret.clone());
+                    secrets.push(secret.start..end);
+                }
+            }
+        }
+        secrets.sort_by_key(|secret| secret.start);
+        secrets
+    }
+
+    /// Returns the places in the original text of the secrets in a decoded one.
+    fn secrets_in(&self, layers: &Layers<'_>) -> Vec<Range<usize>> {
+        let secrets = self.plain_secrets(str::from_utf8(layers.text()).expect("layers keep a text valid"));
+        secrets.into_iter().filter(|secret| !secret.is_empty()).map(|secret| layers.origin(secret)).collect()
+    }
+
+    /// Returns where a secret ends that was found after decoding. It never leaves its string. A value in a URL continues
+    /// after an escaped space or `&`.
+    fn end_of(&self, text: &str, secret: Range<usize>) -> usize {
+        let mut escapes = false;
+        let quote = text[secret.clone()].bytes().position(|byte| {
+            let is_escaped = escapes;
+            escapes = !is_escaped && byte == b'\\';
+            byte == b'"' && !is_escaped
+        });
+        let (before, after) = (&text[..secret.start], &text[secret.end..]);
+        // The quote in `"password:\n",` opens no value.
+        let follows_string = matches!(before.as_bytes(), [.., last, b'"'] if last.is_ascii_alphanumeric());
+        match quote {
+            _ if follows_string && text[secret.start..].starts_with([',', '}', ']', ' ']) => secret.start,
+            Some(at) if !before.ends_with('\'') => secret.start + at,
+            _ if self.takes_values && before.ends_with('=') && after.starts_with(['%', '+']) => {
+                secret.end + after.bytes().take_while(|byte| !matches!(byte, 0..=b' ' | b'&' | b'"' | b'\\')).count()
+            }
+            _ => secret.end,
+        }
+    }
+
+    fn plain_secrets(&self, text: &str) -> Vec<Range<usize>> {
         let (mut secrets, mut from) = (Vec::new(), 0);
         while from < text.len()
             && let Some(secret) = self.find(text, from)
@@ -246,6 +306,33 @@ mod tests {
         }
         let addresses = [r"«bob@m\u00fcller.de»\u0022", r"\u201c«j\u00F6rg\u0040b.\u0440\u0444»\u201d"];
         check(&Pattern::of_preset(Preset::Email), &addresses);
+    }
+
+    #[test]
+    fn secrets_are_found_in_all_layers_and_the_rest_keeps_its_bytes() {
+        let passwords = [
+            r"{\x22password\x22:\x22«Xq7s»\x22}",
+            r"{\x22password\x22:\x22«X\x5C\x22q \xC3\xBC»\x22,\x22a\x22:1}",
+            "user[password]=«Xq7s»&a=1",
+            "user%5Bpassword%5D=«Xq%267s+b%20c»&a=1",
+            r#"{"user[new_password]":"«X q»"} params['password'] = '«X q»'"#,
+            "\x1b[36mpassword\x1b[0m=«Xq7s» password=\x1b[1m«Xq7s»\x1b[0m a",
+            r#"{"log":"\u001b[36mpassword\u001b[0m=\"«X q»\" a\n"}"#,
+            "password#033[0m=«Xq7s»",
+            r#"{'password': b'«Xq7s»', b'passwd': [b"«it's»"]} password: Some("«X q»")"#,
+            r#"{"a":"{\u0022p\u0061ssword\u0022:\u0022«Xq7s»\u0022}"}"#,
+            r#"{"msg":"no passphrase:\n","a":"b"} {"a":"u[password]=","b":"c"}"#,
+        ];
+        check(&Pattern::of_preset(Preset::Password), &passwords);
+        let cards = [
+            "card=«4111+1111+1111+1111»&a",
+            "«4111%201111%2D1111%25201111»",
+            r"\x22«4111111111111111»",
+            "a#012«4111111111111111»",
+        ];
+        check(&Pattern::of_preset(Preset::Card), &cards);
+        check(&Pattern::of_preset(Preset::Email), &["to=«a%2540b.de»&c", "\x1b[1m«a@b.de»\x1b[0m", r"«a\x40b.de»"]);
+        check(&Pattern::of_preset(Preset::Bearer), &["Bearer \x1b[1m«abcdefgh»\x1b[0m", "Bearer%2520«abcdefgh»"]);
     }
 
     #[test]

@@ -139,3 +139,31 @@ fn a_redacted_line_stays_within_the_limit() {
         assert_eq!(filter.record(&stream, content(line)).unwrap().line, expected);
     }
 }
+
+#[test]
+fn a_stored_rule_keeps_its_reading() {
+    let (limits, labels, mut metadata) = (Limits::default(), Labels::new([]), Vec::new());
+    for (name, value) in [("level", "info"), ("severity", "info"), (DETECTED_LEVEL, "debug")] {
+        put_metadata(&mut metadata, name, value);
+    }
+    for (words, line, was_dropped) in [
+        ("status:200", "done, status=200, took=1ms", false),
+        ("status:200", r#"api[12]: {"status":200}"#, false),
+        ("status:200", r#"{"log":"status=200"}"#, false),
+        ("status:200", r#"192.0.2.1,192.0.2.2 - - [t] "GET /" 200 1"#, false),
+        ("user:Lee", r#"192.0.2.3 - Ann Lee [t] "GET /" 200 1"#, true),
+        ("health", "a#012health", false),
+        ("level:debug", "level=debug", false),
+        ("level:info", "level=debug", true),
+    ] {
+        let stored = rule(json!({"action": "drop", "words": words})).unwrap();
+        let new = rule(json!(stored.definition.clone().with_present_reading())).unwrap();
+        assert!(new.definition.repeats(&stored.definition.to_json()));
+        let drops = [stored, new].map(|rule| {
+            let mut filter = Filter::new(&[rule], "t", &limits).unwrap();
+            let (_, rules) = filter.stream(&labels);
+            filter.record(&rules, Content { metadata: metadata.clone().into(), ..content(line) }).is_none()
+        });
+        assert_eq!(drops, [was_dropped, !was_dropped], "{words} in {line}");
+    }
+}

@@ -3,7 +3,8 @@
 use std::cell::Cell;
 use std::ops::RangeInclusive;
 
-use logmesh_base::condition::{Condition, DECODINGS_MAX, Field, FieldSource};
+use logmesh_base::condition::{Condition, DECODINGS_MAX, Field, FieldSource, Spelling};
+use logmesh_base::reading::{is_joined, wrappers};
 
 use crate::access;
 use crate::ast::{Extraction, FormatValue, LabelFormat, Stage};
@@ -63,6 +64,8 @@ enum Place {
     Between(String, Vec<String>),
     /// It is in no text, but a label of the stream.
     Stream,
+    /// The stage `fields` finds the label with this name in an unusual spelling, or within one of these wrappers.
+    Hidden(String, Vec<&'static str>),
 }
 
 impl<'a> Origins<'a> {
@@ -79,6 +82,8 @@ impl<'a> Origins<'a> {
             // If the template fails, the line stays.
             Stage::LineFormat(template) => {
                 only_label(template).and_then(|name| self.origins(name)).and_then(|origins| {
+                    // Without its colours, a value is no part of a text.
+                    origins.iter().all(|origin| !matches!(origin.place, Place::Hidden(..))).then_some(())?;
                     Some(origins.into_iter().map(|origin| origin.text).fold(before.clone()?, Line::or))
                 })
             }
@@ -188,10 +193,12 @@ fn extracted(stage: &Stage, line: Option<&Line>, name: &str) -> Option<Vec<Origi
         Stage::Logfmt { fields, .. } => {
             fields.iter().filter(named).map(|field| member(FieldSource::Logfmt, &field.expression, true)).collect()
         }
-        Stage::Fields(_) => {
+        Stage::Fields(keys) => {
+            line.filter(|line| !line.is_changed)?;
+            let hidden = part(Place::Hidden(name.to_owned(), wrappers(keys)))?;
             let members = [member(FieldSource::Json, name, false)?, member(FieldSource::Logfmt, name, false)?];
             let captured = if access::NAMES.contains(&name) { part(Place::anywhere())? } else { Vec::new() };
-            Some(members.into_iter().chain(captured).collect())
+            Some(members.into_iter().chain(captured).chain(hidden).collect())
         }
         Stage::Pattern(pattern) if is_captured(pattern) => part(Place::of_capture(pattern, name, line?.is_part)),
         Stage::Regexp(regex) if is_captured(regex) => part(Place::anywhere()),
@@ -247,6 +254,7 @@ impl Origin {
                 }))
             }
             (Place::Stream, _) => self.text.or_stream_labels(Condition::Any(Vec::new())),
+            (Place::Hidden(name, wrappers), _) => hidden(name, wrappers, &self.condition_on_texts(demand)),
             (Place::Value | Place::Between(..), _) => self.text.or_stream_labels(self.condition_on_texts(demand)),
         }
     }
@@ -277,6 +285,37 @@ impl Origin {
     }
 }
 
+/// Returns the condition for [`Place::Hidden`], given that for the texts of the value.
+fn hidden(name: &str, wrappers: &[&str], value: &Condition) -> Condition {
+    let word =
+        name.split('_').max_by_key(|word| word.len()).filter(|it| !it.is_empty() && !access::NAMES.contains(&name));
+    let texts = |is_kept: fn(u8) -> bool| {
+        Condition::all(word.map(|it| Condition::Text(it.into())).into_iter().chain([runs(value, is_kept)]))
+    };
+    let wrapper = |key: &&str| {
+        let (name, numbers) = ((*key).to_owned(), -f64::INFINITY..=f64::INFINITY);
+        Condition::Field(Field { source: FieldSource::Json, name, numbers, admits_others: true })
+    };
+    let is_unusual = Condition::Unusual(Spelling::Pairs, Box::new(Condition::ALWAYS));
+    let may_hide = Condition::any(wrappers.iter().map(wrapper).chain([is_unusual]));
+    // An escape of rsyslog can stand for a control character.
+    let plain = Condition::all([may_hide, texts(|byte| byte >= b' ')]);
+    Condition::any([plain, Condition::Unusual(Spelling::Codes, Box::new(texts(is_joined)))])
+}
+
+/// Divides the texts of a condition into their runs of the bytes that are kept.
+fn runs(condition: &Condition, is_kept: fn(u8) -> bool) -> Condition {
+    match condition {
+        Condition::All(parts) => Condition::all(parts.iter().map(|part| runs(part, is_kept))),
+        Condition::Any(parts) => Condition::any(parts.iter().map(|part| runs(part, is_kept))),
+        Condition::Text(text) | Condition::Value(text) => {
+            let runs = text.split(|byte| !is_kept(*byte)).filter(|run| !run.is_empty());
+            Condition::all(runs.take(RUNS_MAX).map(|run| Condition::Text(run.to_vec())))
+        }
+        Condition::StreamLabel(..) | Condition::Field(_) | Condition::Unusual(..) => Condition::ALWAYS,
+    }
+}
+
 impl Place {
     fn anywhere() -> Self {
         Self::Between(String::new(), vec![String::new()])
@@ -293,6 +332,7 @@ impl Place {
     fn condition(&self, value: &str) -> Condition {
         match self {
             Self::Value | Self::Stream => Condition::Value(value.into()),
+            Self::Hidden(..) => Condition::Text(value.into()),
             Self::Between(before, ends) => {
                 Condition::any(ends.iter().map(|end| Condition::Text(format!("{before}{value}{end}").into())))
             }
@@ -300,6 +340,8 @@ impl Place {
     }
 }
 
+/// Maximum runs into which a text is divided. Further ones are left out.
+const RUNS_MAX: usize = 8;
 /// Maximum names that a label is traced through.
 const NAMES_MAX: usize = 4;
 /// Maximum of [`Origins::size_left`].

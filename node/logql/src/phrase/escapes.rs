@@ -6,8 +6,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use logmesh_base::condition::Condition;
+use logmesh_base::condition::{Condition, Spelling};
 use logmesh_base::escapes::{JOINERS, has_escaped_letters, is_plain, without_backslashes, without_percents};
+use logmesh_base::reading::{Reading, TURKISH_I, has_codes, is_joined, with_plain_i, without_colours};
 use logmesh_base::rows::Literal;
 use logmesh_template::regexes::LineRegex;
 use memchr::memmem;
@@ -18,7 +19,7 @@ use super::Phrase;
 #[derive(Debug)]
 pub(crate) struct Escaped {
     /// The text with which the escapes begin.
-    pub(crate) sign: &'static str,
+    pub(crate) sign: &'static [u8],
     /// Every matching line has one of these texts. Empty if there are no such texts.
     pub(crate) literals: Vec<Literal>,
     /// The condition of the phrase.
@@ -27,6 +28,10 @@ pub(crate) struct Escaped {
     pub(crate) needs_letters: bool,
     regex: Arc<LineRegex>,
     fixed: Fixed,
+    /// Whether the search takes off colours, and nothing else can make a line match.
+    needs_colours: bool,
+    /// Whether a Turkish letter can stand for an `i`.
+    folds_i: bool,
 }
 
 /// The fixed characters of a phrase: letters and digits of ASCII, and perhaps the [`JOINERS`].
@@ -48,18 +53,35 @@ impl Phrase<'_> {
             let after = after.split(|letter| !fixed.has(letter)).next().unwrap_or_default();
             vec![in_any_case(&format!("{before}+{after}"))]
         });
-        let kinds = [
-            (r"\u00", false, Some(ascii_escapes(text))),
-            ("%", false, text.contains(|letter| !fixed.has(letter)).then(|| longest.clone())),
-            ("%", true, text.contains(|letter| fixed.has(letter)).then(|| fixed.url_escapes(text))),
-            (r"\x", false, text.contains(|letter| !is_plain(letter) && letter != '/').then_some(longest)),
-            ("+", false, joined),
+        let (folds_i, mut units) = (self.folds_i(), ascii_escapes(text));
+        units.extend((folds_i && !units.is_empty()).then(|| exactly(r"\u013")));
+        let colours = || vec![exactly("\x1b"), in_any_case("1b["), exactly("033[")];
+        let kinds: [(&[u8], _, _); 7] = [
+            (if folds_i { br"\u0" } else { br"\u00" }, false, Some(units)),
+            (b"%", false, text.contains(|letter| !fixed.has(letter)).then(|| longest.clone())),
+            (b"%", true, text.contains(|letter| fixed.has(letter)).then(|| fixed.url_escapes(text))),
+            (br"\x", false, text.contains(|letter| !is_plain(letter) && letter != '/').then_some(longest)),
+            (b"+", false, joined),
+            (COLOUR_SIGN, false, self.spans_colours().then(colours)),
+            (&TURKISH_I[0].as_bytes()[..1], false, folds_i.then(|| TURKISH_I.map(exactly).into())),
         ];
-        let search = |(sign, needs_letters, literals): (&'static str, bool, Option<Vec<Literal>>)| {
+        let search = |(sign, needs_letters, literals): (&'static [u8], bool, Option<Vec<Literal>>)| {
             let (literals, condition, regex) = (literals?, condition.clone(), regex.clone());
-            Some(Escaped { sign, literals, condition, needs_letters, regex, fixed })
+            let needs_colours = sign == COLOUR_SIGN;
+            Some(Escaped { sign, literals, condition, needs_letters, regex, fixed, needs_colours, folds_i })
         };
         kinds.into_iter().filter_map(search).collect()
+    }
+
+    /// Returns whether a line can have colour codes within the phrase.
+    fn spans_colours(&self) -> bool {
+        self.reading != Reading::First && !self.text.bytes().all(is_joined)
+    }
+
+    /// Returns whether the phrase has an `i` for which a Turkish letter can stand. In an id, none can.
+    fn folds_i(&self) -> bool {
+        let is_id = |word: &str| word.contains(['i', 'I']) && word.contains(|it: char| it.is_ascii_digit());
+        self.reading != Reading::First && self.text.contains(['i', 'I']) && !self.text.split(' ').any(is_id)
     }
 
     /// Returns a condition that every entry with the phrase meets, however it is escaped.
@@ -69,7 +91,11 @@ impl Phrase<'_> {
         let mut runs = Vec::from_iter(text.split(|letter| !fixed.has(letter)).filter(|run| run.len() >= RUN_BYTES_MIN));
         runs.sort_by_key(|run| !is_number(run));
         runs.truncate(RUNS_MAX);
-        Condition::all(runs.into_iter().map(|run| {
+        let with_codes = (self.spans_colours() || self.folds_i()).then(|| {
+            let forms = |run: &&str| if self.folds_i() { with_any_i(run) } else { Condition::Text((*run).into()) };
+            Condition::Unusual(Spelling::Codes, Box::new(Condition::all(runs.iter().map(forms))))
+        });
+        let usual = Condition::all(runs.into_iter().map(|run| {
             // The keys of ids and numbers depend on where these begin and end.
             let start = run.as_ptr().addr() - text.as_ptr().addr();
             let [before, after] = [text[..start].chars().next_back(), text[start + run.len()..].chars().next()]
@@ -77,21 +103,24 @@ impl Phrase<'_> {
             let after = Vec::from_iter(after.iter().map(|after| &after[..after.len().min(1)]));
             let texts = before.iter().flat_map(|before| after.iter().map(move |after| format!("{before}{run}{after}")));
             Condition::any(texts.map(|text| Condition::Text(text.into())))
-        }))
+        }));
+        Condition::any([usual].into_iter().chain(with_codes))
     }
 }
 
 impl Escaped {
     /// Returns whether a line has one of the literals, and the phrase once it is decoded.
     pub(crate) fn matches(&self, line: &[u8]) -> bool {
-        if self.needs_letters && !has_escaped_letters(line) {
+        if (self.needs_letters && !has_escaped_letters(line)) || (self.needs_colours && !has_codes(line)) {
             return false;
         }
         let lower = line.to_ascii_lowercase();
         if !self.literals.is_empty() && self.literals.iter().all(|it| memmem::find(&lower, &it.text).is_none()) {
             return false;
         }
+        let line = &*if self.needs_colours { without_colours(line) } else { line.into() };
         self.is_in(line, &|letter| self.fixed.has(letter))
+            || (self.folds_i && self.regex.is_match(&with_plain_i(line)))
             || (has_escaped_letters(line) && self.is_in(line, &|_| false))
     }
 
@@ -148,6 +177,20 @@ fn spellings(letter: Option<char>) -> Vec<String> {
     [letter.to_string()].into_iter().chain(escapes).chain((letter == ' ').then(|| "+".to_owned())).collect()
 }
 
+/// Returns the condition for a run in which Turkish letters may stand for `i`. It has an alternative for the first of these.
+fn with_any_i(run: &str) -> Condition {
+    let parts = Vec::from_iter(run.split(['i', 'I']));
+    let others = parts.iter().filter(|part| part.len() >= RUN_BYTES_MIN).map(|part| Condition::Text((*part).into()));
+    let starts = run.match_indices(['i', 'I']).zip(&parts[1..]);
+    let forms = starts.flat_map(|((at, _), next)| TURKISH_I.map(|letter| [&run[..at], letter, next].concat()));
+    let forms = forms.chain([run.to_owned()]).map(|form| Condition::Text(form.into()));
+    Condition::all(others.chain((parts.len() <= RUNS_MAX).then(|| Condition::any(forms))))
+}
+
+fn exactly(text: &str) -> Literal {
+    Literal { text: text.into(), ignore_case: false }
+}
+
 fn in_any_case(text: &str) -> Literal {
     Literal { text: text.to_ascii_lowercase().into(), ignore_case: true }
 }
@@ -162,6 +205,8 @@ fn as_text(bytes: &[u8]) -> String {
     text
 }
 
+/// The only byte that all spellings of a colour code have.
+const COLOUR_SIGN: &[u8] = b"[";
 /// Minimum length of a run of letters for which an index has a key.
 const RUN_BYTES_MIN: usize = 3;
 /// The same for a number.

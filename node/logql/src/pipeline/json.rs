@@ -17,6 +17,7 @@ mod text;
 use thiserror::Error;
 
 use super::labels::{FieldLimit, FieldSink, TooManyFields, as_text};
+pub(super) use keys::keyed_values_in;
 pub use keys::{KeyedValue, keyed_values};
 pub(super) use pick::{Place, push_value};
 use text::escape_len;

@@ -4,6 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use logmesh_base::reading::Reading;
 use logmesh_base::rows::{self, LineCheck, Literal, Rows};
 use logmesh_template::Interrupt;
 use logmesh_template::regexes::{LineRegex, line_regex};
@@ -43,15 +44,22 @@ enum Pattern {
 impl LineTest {
     /// Compiles a filter.
     pub fn new(filter: &LineFilter) -> Result<Self, PlanError> {
+        Self::reading(filter, Reading::PRESENT)
+    }
+
+    /// Compiles a filter with this reading of words.
+    pub(super) fn reading(filter: &LineFilter, reading: Reading) -> Result<Self, PlanError> {
         let negative = match filter.op {
             LineOp::Contains | LineOp::Match | LineOp::Pattern | LineOp::Words => false,
             LineOp::NotContains | LineOp::NotMatch | LineOp::NotPattern | LineOp::NotWords => true,
         };
         let (in_metadata, mut patterns) = (filter.searches_metadata(), Vec::new());
         for alternative in &filter.alternatives {
-            let pattern = Pattern::new(filter.op, alternative)?;
+            let pattern = Pattern::new(filter.op, alternative, reading)?;
             let escaped = match (&pattern, alternative) {
-                (Pattern::Regex(regex, _), LinePattern::Text(text)) if in_metadata => Phrase::new(text).escaped(regex),
+                (Pattern::Regex(regex, _), LinePattern::Text(text)) if in_metadata => {
+                    Phrase::new(text).reading(reading).escaped(regex)
+                }
                 _ => Vec::new(),
             };
             patterns.push(pattern);
@@ -110,7 +118,7 @@ impl LineTest {
 }
 
 impl Pattern {
-    fn new(op: LineOp, pattern: &LinePattern) -> Result<Self, PlanError> {
+    fn new(op: LineOp, pattern: &LinePattern, reading: Reading) -> Result<Self, PlanError> {
         let finder = |text: &[u8]| Finder::new(text).into_owned();
         let text = match pattern {
             LinePattern::Ip(pattern) => {
@@ -127,7 +135,7 @@ impl Pattern {
         Ok(match op {
             LineOp::Contains | LineOp::NotContains => Pattern::Needle(finder(text.as_bytes())),
             LineOp::Match | LineOp::NotMatch => regex(line_regex(text)?),
-            LineOp::Words | LineOp::NotWords => regex(Phrase::new(text).compile()?),
+            LineOp::Words | LineOp::NotWords => regex(Phrase::new(text).reading(reading).compile()?),
             LineOp::Pattern | LineOp::NotPattern => {
                 let shape = LineShape::new(text)?;
                 let finder = finder(shape.literal());

@@ -1,5 +1,6 @@
 //! Parses logfmt lines: `key=value key="quoted value" …`. Malformed pairs are skipped, or are errors in strict mode.
 
+use logmesh_base::reading::push_unescaped;
 use thiserror::Error;
 
 use super::json::quote_or_backslash;
@@ -41,7 +42,7 @@ impl LogfmtValue<'_> {
     /// Appends the value with its escapes decoded.
     pub(crate) fn push_to(&self, out: &mut String) {
         let text = as_text(self.content);
-        if self.escaped { unquote(&text, out) } else { out.push_str(&text) }
+        if self.escaped { push_unescaped(&text, out) } else { out.push_str(&text) }
     }
 
     /// Returns the value with its escapes.
@@ -163,50 +164,4 @@ fn unexpected(at: usize, byte: u8) -> LogfmtError {
 /// Returns the end of the malformed word at `at`, after which the next pair may begin.
 fn skip_broken(line: &[u8], at: usize) -> usize {
     line[at..].iter().position(|byte| *byte <= b' ').map_or(line.len(), |len| at + len)
-}
-
-/// Appends a quoted value with its JSON escapes decoded. Invalid escapes stay unchanged.
-pub(super) fn unquote(text: &str, out: &mut String) {
-    let mut rest = text;
-    while let Some(at) = rest.find('\\') {
-        out.push_str(&rest[..at]);
-        rest = &rest[at + 1..];
-        let Some(escape) = rest.chars().next() else {
-            out.push('\\');
-            return;
-        };
-        rest = &rest[escape.len_utf8()..];
-        match escape {
-            'n' => out.push('\n'),
-            'r' => out.push('\r'),
-            't' => out.push('\t'),
-            'b' => out.push('\u{8}'),
-            'f' => out.push('\u{c}'),
-            '"' | '\\' | '/' | '\'' => out.push(escape),
-            'u' => match unicode_escape(rest) {
-                Some((c, len)) => {
-                    out.push(c);
-                    rest = &rest[len..];
-                }
-                None => out.push_str("\\u"),
-            },
-            other => out.extend(['\\', other]),
-        }
-    }
-    out.push_str(rest);
-}
-
-/// Decodes the digits after `\u`, including the second escape of a surrogate pair. Returns the character and the number
-/// of bytes.
-fn unicode_escape(rest: &str) -> Option<(char, usize)> {
-    let unit = |from: usize| {
-        let digits = rest.get(from..from + 4).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
-        u32::from_str_radix(digits, 16).ok()
-    };
-    let first = unit(0)?;
-    let second = if rest.get(4..6) == Some("\\u") { unit(6) } else { None };
-    if let (0xD800..=0xDBFF, Some(second @ 0xDC00..=0xDFFF)) = (first, second) {
-        return char::from_u32(0x10000 + ((first - 0xD800) << 10) + (second - 0xDC00)).map(|c| (c, 10));
-    }
-    Some((char::from_u32(first).unwrap_or(char::REPLACEMENT_CHARACTER), 4))
 }

@@ -8,12 +8,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
+use logmesh_base::reading::{Item, Reading, for_fields, is_object, wrappers};
 use logmesh_base::record::Labels;
 use memchr::memmem::Finder;
 
+use super::fields::{push_value, visit_items};
 use super::json::{JsonScanner, push_sanitized};
-use super::labels::{ERROR, ERROR_DETAILS, EXTRACTED, FIELDS_MAX, Pairs, TooManyFields};
-use super::logfmt;
+use super::labels::{ERROR, ERROR_DETAILS, EXTRACTED, FIELDS_MAX, Pairs};
 use crate::ast::Stage;
 
 /// Does the work of one parser.
@@ -53,6 +54,8 @@ pub(super) struct Keys {
     /// Count the lines, and the changes of their labels.
     line: u64,
     labels: u64,
+    /// Lines with these names are left to the stage.
+    wrappers: Vec<&'static str>,
 }
 
 /// How far a line is read.
@@ -103,7 +106,8 @@ impl NumberedFields {
             Stage::Fields(_) => Syntax::Any,
             _ => return None,
         };
-        Some(Self { syntax, json: JsonScanner::default(), access: Finder::new(" \""), keys: Keys::new() })
+        let wrappers = if let Stage::Fields(keys) = stage { wrappers(keys) } else { Vec::new() };
+        Some(Self { syntax, json: JsonScanner::default(), access: Finder::new(" \""), keys: Keys::new(wrappers) })
     }
 
     /// Sets the stream of the following lines.
@@ -126,9 +130,11 @@ impl NumberedFields {
         let keys = &mut self.keys;
         let read = match self.syntax {
             Syntax::Json => self.json.members(line, keys),
-            Syntax::Any if line.trim_ascii_start().starts_with(b"{") => self.json.members(line, keys),
+            Syntax::Any if for_fields(line).len() < line.len() => None,
+            Syntax::Any if is_object(line.trim_ascii_start()) => self.json.members(line, keys),
             Syntax::Any if self.access.find(line).is_some() => None,
-            Syntax::Logfmt | Syntax::Any => keys.read_logfmt(line),
+            Syntax::Any => keys.read_pairs(line, Reading::PRESENT),
+            Syntax::Logfmt => keys.read_pairs(line, Reading::First),
         };
         // Only the stage `fields` chooses among the keys with one name.
         read.is_some() && !(matches!(self.syntax, Syntax::Any) && self.has_equal_names())
@@ -154,7 +160,7 @@ impl Keys {
     pub(super) const JSON: usize = 0;
     const LOGFMT: usize = 1;
 
-    fn new() -> Self {
+    fn new(wrappers: Vec<&'static str>) -> Self {
         let root = || Key { parent: usize::MAX, ..Key::default() };
         let (by_text, names, by_name, stream, metadata, values, decoded, line, line_with_equal_names) =
             Default::default();
@@ -171,6 +177,7 @@ impl Keys {
             line_with_equal_names,
             line,
             labels: 1,
+            wrappers,
         };
         keys.name(String::new());
         keys
@@ -254,34 +261,36 @@ impl Keys {
         Some(())
     }
 
-    fn read_logfmt(&mut self, line: &[u8]) -> Option<()> {
-        let mut progress = self.begin_line(Self::LOGFMT);
-        if memchr::memchr(b'=', line).is_none() {
-            return Some(());
+    /// Reads the pairs of a line. Those of the first reading are logfmt.
+    fn read_pairs(&mut self, line: &[u8], reading: Reading) -> Option<()> {
+        let (mut progress, mut read) = (self.begin_line(Self::LOGFMT), Some(()));
+        if memchr::memchr2(b'=', b'{', line).is_some() {
+            visit_items(line, reading, |item| read = read.and_then(|()| self.add_pair(line, item, &mut progress)));
         }
-        let start_of = |part: &[u8]| part.as_ptr().addr() - line.as_ptr().addr();
-        let scanned = logfmt::scan(line, false, |text, value| {
-            if value.is_empty() {
-                return Ok(());
-            }
-            if self.expected(progress, Self::LOGFMT, &line[start_of(text)..]) != Some(text.len()) {
-                self.expect(progress, Self::LOGFMT, text, text).ok_or(TooManyFields)?;
-            }
-            let (key, start) = (self.advance(&mut progress).ok_or(TooManyFields)?, start_of(value.raw()));
-            let added = match value.has_escapes() {
-                true => self.add_decoded(key, |out| value.push_to(out)),
-                false => self.add(key, start..start + value.raw().len()),
-            };
-            added.ok_or(TooManyFields)
-        });
-        scanned.ok()
+        read
     }
 
-    /// Returns the name of the label that a key becomes, if it becomes one. Fails if this would displace metadata.
+    #[inline]
+    fn add_pair(&mut self, line: &[u8], item: Item, progress: &mut Progress) -> Option<()> {
+        let Item::Pair { key, value, is_quoted } = item else { return None };
+        if self.expected(*progress, Self::LOGFMT, &line[key.start..]) != Some(key.len()) {
+            self.expect(*progress, Self::LOGFMT, &line[key.clone()], &line[key])?;
+        }
+        let key = self.advance(progress)?;
+        match is_quoted && line[value.clone()].contains(&b'\\') {
+            true => self.add_decoded(key, |out| push_value(&line[value], true, out)),
+            false => self.add(key, value),
+        }
+    }
+
+    /// Returns the name of the label that a key becomes, if it becomes one. Fails for a wrapper, and if it would displace metadata.
     #[cold]
     fn find_label(&mut self, key: usize) -> Option<Option<usize>> {
         let name = self.keys[key].name;
         let (text, is_metadata) = (&self.names[name].text, |text: &String| self.metadata.contains(text));
+        if self.keys[key].parent != Self::LOGFMT && self.wrappers.contains(&text.as_str()) {
+            return None;
+        }
         let label = if matches!(text.as_str(), ERROR | ERROR_DETAILS | "") {
             None
         } else if self.stream.value(text).is_none() && !is_metadata(text) {
@@ -363,7 +372,8 @@ mod tests {
             (vec(member, 0..5), " ?, ?").prop_map(|(members, comma)| format!("{{{}}}", members.join(comma.as_str())))
         };
         let json = object(scalar.prop_recursive(2, 8, 4, object).boxed());
-        let pair = (KEY, r#"=(1|é|"a b"|"a\\"b"|""|a=b|"a)?|"#).prop_map(|(key, value)| key + &value);
+        let pair = (KEY, r#"=(1|é|"a b"|"a\\"b"|""|a=b|"a|1,|'a b'|\x1b\[m1| \{"b":1\})?|"#)
+            .prop_map(|(key, value)| key + &value);
         prop_oneof![
             (" ?", json, "( x)?", 0..400usize).prop_map(|(before, json, after, length)| {
                 format!("{before}{json}{after}").chars().take(length).collect::<String>()
@@ -373,7 +383,7 @@ mod tests {
         ]
     }
 
-    const KEY: &str = r"a|b|a_b|a\.b|a_extracted|1|é| a|__error__|\\u0061|abcdefghijkl[mn]{0,5}|";
+    const KEY: &str = r"a|b|log|a_b|a\.b|a_extracted|1|é| a|__error__|\\u0061|abcdefghijkl[mn]{0,5}|";
     const NAME: &str = "a|a_extracted|a_b";
 
     proptest! {

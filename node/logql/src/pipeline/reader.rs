@@ -4,15 +4,15 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
+use logmesh_base::reading::push_unescaped;
 use logmesh_base::rows::{Automaton, Syntax, Value, ValueReader};
 use logmesh_template::parse_float;
 use logmesh_template::units::{byte_size, duration_error, label_duration, size_error};
 
 use super::filter::Filter;
-use super::json::{push_sanitized, unescape};
+use super::json::push_sanitized;
 use super::labels::family;
 use super::line::LineTest;
-use super::logfmt::unquote;
 use super::value_automaton::ValueAutomaton;
 use crate::ast::Conversion;
 
@@ -73,11 +73,7 @@ impl Reader {
             return Some(Cow::Borrowed(text));
         }
         let mut decoded = String::with_capacity(text.len());
-        if is_json {
-            unescape(value.text, &mut decoded);
-        } else {
-            unquote(text, &mut decoded);
-        }
+        push_unescaped(text, &mut decoded);
         Some(Cow::Owned(decoded))
     }
 }

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::json::{KeyedValue, keyed_values};
+use super::json::KeyedValue;
 use super::labels::RowLabels;
 
-/// Corrects the labels that were extracted from `text`, which have their first values. One of the `chosen` keys comes first, then
+/// Corrects the labels that were extracted from `values`, which have their first values. One of the `chosen` keys comes first, then
 /// the key that is spelt like the label. A key with a dot comes before the nested field that is spelt like it.
 #[cold]
-pub(super) fn choose(text: &[u8], chosen: &[String], row: &mut RowLabels<'_>) {
-    let (values, mut groups) = (keyed_values(text), BTreeMap::<&str, Vec<&KeyedValue>>::new());
+pub(super) fn choose(values: &[KeyedValue], chosen: &[String], row: &mut RowLabels<'_>) {
+    let mut groups = BTreeMap::<&str, Vec<&KeyedValue>>::new();
     values.iter().for_each(|value| groups.entry(&value.name).or_default().push(value));
     let rank =
         |it: &KeyedValue| if chosen.contains(&it.key) { (0, it.depth) } else { (1, usize::from(it.key != it.name)) };

@@ -1,15 +1,16 @@
 //! The stages that run line by line, after the leading line filters.
 
+use logmesh_base::reading::Reading;
 use logmesh_base::rows::UNWRAPPED;
 use logmesh_base::time::Timestamp;
 
+use super::fields::AnyFields;
 use super::filter::Filter;
 use super::format::{Formats, LineFormat};
 use super::json::{JsonError, JsonScanner, NonFinite, Place, push_sanitized, push_value, sanitized_len};
 use super::labels::{ERROR, ERROR_DETAILS, Extract, FieldSink, RowLabels, TooManyFields, Wanted};
 use super::line::LineTest;
-use super::{escape_sequences, logfmt, rivals};
-use crate::access;
+use super::{escape_sequences, logfmt};
 use crate::ast::{Extraction, LabelPick, Stage};
 use crate::captures::{Matcher, is_captures, read_captures};
 use crate::error::PlanError;
@@ -23,7 +24,7 @@ pub(super) enum Step {
     Json,
     JsonPaths { labels: Vec<String>, paths: Vec<Vec<PathStep>> },
     Logfmt { strict: bool, keep_empty: bool, fields: Vec<Extraction> },
-    Fields { keys: Vec<String>, access: Option<Box<Matcher>> },
+    Fields(Box<AnyFields>),
     Pattern(CapturePattern),
     Regexp(Box<Matcher>),
     Unpack,
@@ -110,9 +111,9 @@ impl Scratch {
 }
 
 impl Step {
-    pub(super) fn new(stage: &Stage) -> Result<Self, PlanError> {
+    pub(super) fn new(stage: &Stage, reading: Reading) -> Result<Self, PlanError> {
         Ok(match stage {
-            Stage::LineFilter(filter) => Step::LineTest(LineTest::new(filter)?),
+            Stage::LineFilter(filter) => Step::LineTest(LineTest::reading(filter, reading)?),
             Stage::Json(fields) if fields.is_empty() => Step::Json,
             Stage::Json(fields) => Step::JsonPaths {
                 labels: fields.iter().map(|field| field.label.clone()).collect(),
@@ -123,10 +124,10 @@ impl Step {
             }
             Stage::Pattern(pattern) => Step::Pattern(CapturePattern::new(pattern)?),
             Stage::Regexp(pattern) => Step::Regexp(Box::new(Matcher::regexp(pattern)?)),
-            Stage::Fields(keys) => Step::Fields { keys: keys.clone(), access: None },
+            Stage::Fields(keys) => Step::Fields(Box::new(AnyFields::new(keys, reading))),
             Stage::LabelsOrWords(labels, words) => Step::LabelsOrWords(
                 labels.as_ref().map(Filter::new).transpose()?,
-                words.iter().map(LineTest::new).collect::<Result<_, _>>()?,
+                words.iter().map(|words| LineTest::reading(words, reading)).collect::<Result<_, _>>()?,
             ),
             Stage::Unpack => Step::Unpack,
             Stage::Decolorize => Step::Decolorize,
@@ -151,7 +152,7 @@ impl Step {
     /// Runs the step and returns whether the line passes.
     pub(super) fn run(&mut self, run: &mut Run<'_>, row: &mut RowLabels<'_>) -> bool {
         match self {
-            Step::Json => json(NonFinite::Skipped, run, row),
+            Step::Json => json(run, row),
             Step::JsonPaths { labels, paths } => json_paths(labels, paths, run, row),
             Step::Logfmt { strict, keep_empty, fields } if fields.is_empty() => {
                 logfmt_all(*strict, *keep_empty, run, row);
@@ -163,7 +164,7 @@ impl Step {
             Step::Regexp(regex) => {
                 captures(run, row, |line, extract| regex.captures(line, |name, value| extract.offer(name, value)));
             }
-            Step::Fields { keys, access } => any_fields(keys, access, run, row),
+            Step::Fields(fields) => fields.run(run.scratch.line(run.stored), &mut Extract { row, wanted: run.wanted }),
             Step::Unpack => unpack(run, row),
             Step::Decolorize => decolorize(run),
             Step::LineTest(test) => return test.passes(run.scratch.line(run.stored), row.metadata),
@@ -192,11 +193,11 @@ fn text<'l>(run: &'l Run<'_>) -> std::borrow::Cow<'l, str> {
     }
 }
 
-fn json(non_finite: NonFinite, run: &mut Run<'_>, row: &mut RowLabels<'_>) {
+fn json(run: &mut Run<'_>, row: &mut RowLabels<'_>) {
     let Scratch { json, line, changed, .. } = &mut *run.scratch;
     let line = if *changed { line.as_bytes() } else { run.stored };
     let mut extract = Extract { row: &mut *row, wanted: run.wanted };
-    if let Err(error) = json.scan(line, non_finite, &mut extract) {
+    if let Err(error) = json.scan(line, NonFinite::Skipped, &mut extract) {
         row.fields.set_error(JSON_ERROR, error.to_string());
     }
 }
@@ -272,44 +273,6 @@ fn logfmt_named(strict: bool, fields: &[Extraction], run: &mut Run<'_>, row: &mu
     }
     if let Err(error) = scanned {
         row.fields.set_error(LOGFMT_ERROR, error.to_string());
-    }
-}
-
-/// Reads a line as JSON, as an access log or as logfmt. `matcher` is built when a line first needs it.
-fn any_fields(keys: &[String], matcher: &mut Option<Box<Matcher>>, run: &mut Run<'_>, row: &mut RowLabels<'_>) {
-    let (had_error, line) = (row.fields.error().is_some(), run.scratch.line(run.stored));
-    let (is_object, mut is_access) = (line.trim_ascii_start().starts_with(b"{"), false);
-    row.fields.has_rivals = false;
-    let mut extract = Extract { row: &mut *row, wanted: run.wanted };
-    let mut pairs = String::new();
-    let mut take = |name: &str, value: &str| {
-        is_access = true;
-        if name == access::PAIRS {
-            pairs.push_str(value);
-        } else if !value.is_empty() {
-            extract.offer(name, value);
-        }
-    };
-    if is_captures(line) {
-        read_captures(line, &mut take);
-    } else if !is_object && memchr::memchr(b'"', line).is_some() {
-        let is_wanted = |name: &str| match run.wanted.only() {
-            Some(names) if name == access::PAIRS => names.iter().any(|name| access::needs_pairs(name)),
-            Some(_) | None => run.wanted.has(name),
-        };
-        matcher.get_or_insert_with(|| Box::new(Matcher::access(is_wanted))).captures(&text(run), &mut take);
-    }
-    access::read_pairs(&pairs, |name, value| extract.offer(name, value));
-    if is_object {
-        json(NonFinite::Offered, run, row);
-    } else if !is_access {
-        logfmt_all(false, false, run, row);
-    }
-    if row.fields.has_rivals {
-        rivals::choose(if is_access { pairs.as_bytes() } else { run.scratch.line(run.stored) }, keys, row);
-    }
-    if !had_error {
-        row.fields.clear_error();
     }
 }
 

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use logmesh_base::captures::Capturing;
+use logmesh_base::reading::{has_signs, wrappers};
 use logmesh_base::rows::{LineNeed, Need, Shorten, Syntax, Template, TextShape, ValueNeed, ValueUse, Wrapped};
 use logmesh_template::{Interrupt, parse_float};
 
@@ -43,6 +44,8 @@ pub(crate) struct NeededFields {
     captures: Option<Captures>,
     /// The needed fields of access logs, if the only parser is `fields`.
     access: Option<Captures>,
+    /// The keys of JSON within whose strings that parser may find a needed field.
+    wrappers: Vec<&'static str>,
     wrapped: Option<Box<WrappedText>>,
     /// Whether only unwrapped lines can be shortened.
     needs_lines: bool,
@@ -116,6 +119,10 @@ impl NeededFields {
             }
             _ => return None,
         };
+        let wrappers = match &uses.parsers[..] {
+            [Stage::Fields(keys)] if !json.is_empty() => wrappers(keys),
+            _ => Vec::new(),
+        };
         Some(Self {
             captures,
             wrapped: None,
@@ -125,7 +132,8 @@ impl NeededFields {
             logfmt: needs(Syntax::Logfmt, 0, &uses.fields, has_logfmt || has_fields)?,
             metadata: needs(Syntax::Metadata, uses.fields.len(), &uses.metadata, true)?,
             obstacle,
-            words: words(&uses),
+            words: words(&uses, &wrappers),
+            wrappers,
             hidden,
             uses,
         })
@@ -151,6 +159,9 @@ impl NeededFields {
         }
         let mut name = String::with_capacity(NAME_BYTES);
         path.iter().for_each(|key| push_key(&mut name, &decoded(key)));
+        if self.wrappers.contains(&name.as_str()) {
+            return Need::Line;
+        }
         self.json.get(family(&name)).or(is_obstacle.then_some(&self.obstacle)).map_or(Need::Nothing, Need::Value)
     }
 
@@ -158,6 +169,12 @@ impl NeededFields {
         let mut name = String::with_capacity(NAME_BYTES);
         push_key(&mut name, key);
         self.logfmt.get(family(&name))
+    }
+
+    /// Returns whether a text may contain the key of a needed field.
+    fn may_name(&self, text: &[u8]) -> bool {
+        let has = |part: &str| memchr::memmem::find(text, part.as_bytes()).is_some();
+        self.logfmt.keys().any(|name| name.split('_').all(has))
     }
 
     /// Returns whether each word of a line matters to a parser of logfmt, and not only the pairs.
@@ -185,6 +202,7 @@ impl Shorten for NeededFields {
     fn field(&self, syntax: Syntax, path: &[&[u8]]) -> Need<'_> {
         let need = match (syntax, path) {
             (Syntax::Json, _) => return self.json_field(path),
+            (Syntax::Logfmt, [key]) if self.reads_text() && has_signs(key) && self.may_name(key) => return Need::Line,
             (Syntax::Logfmt, [key]) => self.logfmt_field(key),
             (Syntax::Metadata, [name]) => str::from_utf8(name).ok().and_then(|name| self.metadata.get(family(name))),
             (Syntax::Logfmt | Syntax::Metadata, _) => return Need::Line,
@@ -222,6 +240,10 @@ impl Shorten for NeededFields {
 
     fn hides_fields(&self, value: &[u8]) -> bool {
         self.hidden.as_ref().is_some_and(|families| hides_fields(value, families))
+    }
+
+    fn reads_text(&self) -> bool {
+        self.access.is_some()
     }
 
     fn text(&self, shape: &TextShape<'_>) -> Option<Template> {
@@ -313,13 +335,21 @@ fn tested(used: &Use) -> ValueUse {
 }
 
 /// Returns the longest run of letters and digits in each needed name. Sanitising a key does not change these.
-fn words(uses: &Uses) -> Option<Vec<Vec<u8>>> {
+fn words(uses: &Uses, wrappers: &[&str]) -> Option<Vec<Vec<u8>>> {
     let names = uses.fields.keys().chain(uses.metadata.keys()).chain(uses.paths.iter().filter_map(|keys| keys.first()));
-    let word = |name: &String| {
+    let word = |name: &str| {
         let longest = name.as_bytes().split(|byte| !byte.is_ascii_alphanumeric()).max_by_key(|word| word.len());
         longest.filter(|word| !word.is_empty()).map(<[u8]>::to_vec)
     };
-    Some(names.map(word).collect::<Option<BTreeSet<_>>>()?.into_iter().collect())
+    Some(
+        names
+            .map(String::as_str)
+            .chain(wrappers.iter().copied())
+            .map(word)
+            .collect::<Option<BTreeSet<_>>>()?
+            .into_iter()
+            .collect(),
+    )
 }
 
 /// Returns a JSON key without its escapes.

@@ -2,7 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use logmesh_logql::{Expr, FieldLimit, LineOp, LinePattern, LogExpr, Predicate, Stage, StreamMatcher, parse};
+use logmesh_ingest::with_first_level;
+use logmesh_logql::{
+    Expr, FieldLimit, LineOp, LinePattern, LogExpr, Predicate, Stage, StreamMatcher, parse, reads_level,
+};
 use logmesh_protocol::condition::Condition;
 use logmesh_protocol::deletion::{Deletion, DeletionId};
 use logmesh_protocol::record::{Labels, metadata_pairs};
@@ -23,6 +26,8 @@ pub(super) struct Rule {
     pub(super) only_blanks: bool,
     test: Test,
     limit: FieldLimit,
+    /// Whether a record must also pass with the level of the first reading.
+    has_first_levels: bool,
     probe: OnceLock<Option<Probe>>,
 }
 
@@ -41,6 +46,7 @@ enum Test {
 pub struct Compiled {
     pub log: LogExpr,
     matcher: StreamMatcher,
+    reads_level: bool,
 }
 
 /// The filters of a rule for one thread. `None` until a stream matches the rule, because most scans have no such stream.
@@ -61,6 +67,7 @@ impl Rule {
             only_blanks: false,
             test,
             limit,
+            has_first_levels: !deletion.query.trim_end_matches(ALL_FIELDS).ends_with(STATED_LEVELS),
             probe: OnceLock::new(),
         })
     }
@@ -74,6 +81,7 @@ impl Rule {
             only_blanks: rule.text().is_some(),
             test,
             limit: rule.limit,
+            has_first_levels: false,
             probe: OnceLock::new(),
         }
     }
@@ -144,11 +152,19 @@ impl Rule {
             Test::Quotes(..) => return stream.rows.clone().filter(|row| self.is_quote(rows, *row)).collect(),
         };
         filters.take_if(|(known, _)| !Arc::ptr_eq(known, &compiled));
-        let (_, predicate) = filters.get_or_insert_with(|| {
+        let (compiled, predicate) = filters.get_or_insert_with(|| {
             let predicate = Predicate::new(&compiled.log, self.limit).expect("it was compiled before");
             (compiled, predicate)
         });
-        predicate.passing(rows, stream, self.time)
+        let mut covered = predicate.passing(rows, stream, self.time);
+        if self.has_first_levels && compiled.reads_level {
+            covered.retain(|row| {
+                let (labels, line) = (&stream.labels, rows.line(*row));
+                let first = with_first_level(labels, rows.metadata_of(*row), line);
+                first.is_none_or(|metadata| predicate.accepts(labels, &metadata, &String::from_utf8_lossy(line)))
+            });
+        }
+        covered
     }
 
     fn with_text(&self, text: &Texts, rows: &Rows, stream: &StreamRows) -> Vec<usize> {
@@ -192,7 +208,7 @@ impl Compiled {
     pub(super) fn new(log: LogExpr) -> Result<Self, String> {
         Predicate::new(&log, FieldLimit::Unnamed).map_err(|error| error.to_string())?;
         let matcher = StreamMatcher::new(&log.selector).map_err(|error| error.to_string())?;
-        Ok(Self { log, matcher })
+        Ok(Self { reads_level: reads_level(&log.stages), log, matcher })
     }
 }
 
@@ -206,5 +222,18 @@ pub fn read_query(text: &str) -> Result<Compiled, String> {
     }
 }
 
+/// Returns the comments that follow the query of a new deletion. They tell it from those of older releases.
+pub fn comments_for(log: &LogExpr) -> String {
+    let comments = [(reads_level(&log.stages), STATED_LEVELS), (log.stages.iter().any(Stage::extracts), ALL_FIELDS)];
+    comments.into_iter().filter_map(|(applies, comment)| applies.then_some(comment)).collect()
+}
+
+/// Returns the query of a deletion without the result of [`comments_for`].
+pub fn without_comments(query: &str) -> &str {
+    [ALL_FIELDS, STATED_LEVELS].into_iter().fold(query, |query, comment| query.strip_suffix(comment).unwrap_or(query))
+}
+
+/// The comment of a deletion that tests the levels of the second reading.
+const STATED_LEVELS: &str = "\n# reads stated levels";
 /// The comment at the end of a deletion's query whose parsers read all fields of a line, as those of queries do.
 pub const ALL_FIELDS: &str = "\n# reads all fields";

@@ -73,6 +73,24 @@ fn only_a_deletion_with_the_comment_reads_all_fields_of_a_wide_or_deep_line() {
     }
 }
 
+#[test]
+fn only_a_deletion_with_the_comment_covers_a_level_that_the_first_reading_lacks() {
+    let (query, mut metadata) = ("{app=`a`} | detected_level=`error`", Vec::new());
+    put_metadata(&mut metadata, "detected_level", "error");
+    let new = format!("{query}{}", comments_for(&read_query(query).unwrap().log));
+    assert_eq!(without_comments(&new), query);
+    for (line, was_covered) in [("level=error", true), ("<30>app: level=error", false)] {
+        let hides = [query, &new].map(|query| {
+            let mut rows = Rows { line_ends: vec![line.len() as u32], lines: line.into(), ..rows() };
+            (rows.timestamps, rows.streams) = (vec![at(1)], vec![StreamRows { rows: 0..1, ..rows.streams.remove(0) }]);
+            (rows.metadata, rows.metadata_at) = (vec![metadata.clone().into()], vec![0]);
+            masks(&[(query, 0, 9)]).mask("t", TimeRange { start: at(0), end: at(50) }).unwrap().apply(&mut rows);
+            rows.timestamps.is_empty()
+        });
+        assert_eq!(hides, [was_covered, true], "{line}");
+    }
+}
+
 const ALL: &[(&str, i64, &str)] =
     &[("a", 1, "one"), ("a", 2, "two"), ("a", 3, "three"), ("b", 2, "five"), ("b", 4, "5")];
 

@@ -1,8 +1,9 @@
 //! Drops unsealed rows that cannot meet the condition of a scan. They have no index, and searching a line for a value is
 //! much faster than parsing it.
 
-use logmesh_base::condition::Condition;
+use logmesh_base::condition::{Condition, Spelling};
 use logmesh_base::escapes::has_escaped_letters;
+use logmesh_base::reading::has_codes;
 use logmesh_base::record::Labels;
 use memchr::memchr_iter;
 use memchr::memmem::Finder;
@@ -16,6 +17,8 @@ pub(crate) struct Sieve<'a> {
     names: Vec<&'a str>,
     /// Whether the texts have no character that one of [`PLAIN_ESCAPES`] stands for.
     are_plain: bool,
+    /// Whether all rows with [`Spelling::Codes`] pass.
+    keeps_codes: bool,
     /// The facts that hold for all rows of the current stream.
     of_stream: u64,
     /// The line and the metadata of the current row, in lower case.
@@ -33,7 +36,7 @@ impl<'a> Sieve<'a> {
     /// Returns the sieve for a condition, or `None` if it would take too long.
     pub(crate) fn new(condition: &'a Condition) -> Option<Self> {
         let (test, (finders, names, row)) = (Test::All(Vec::new()), Default::default());
-        let mut sieve = Self { test, finders, names, are_plain: true, of_stream: 0, row };
+        let mut sieve = Self { test, finders, names, are_plain: true, keeps_codes: false, of_stream: 0, row };
         sieve.test = sieve.compile(condition)?;
         Some(sieve)
     }
@@ -59,7 +62,7 @@ impl<'a> Sieve<'a> {
     /// Whether `text` has an escape that can stand for a part of a text of the condition.
     fn may_hide_text(&self, text: &[u8]) -> bool {
         let is_plain = |at: usize| self.are_plain && text.get(at + 1).is_some_and(|next| PLAIN_ESCAPES.contains(next));
-        !memchr_iter(b'\\', text).all(is_plain) || has_escaped_letters(text)
+        !memchr_iter(b'\\', text).all(is_plain) || has_escaped_letters(text) || (self.keeps_codes && has_codes(text))
     }
 
     fn compile(&mut self, condition: &'a Condition) -> Option<Test> {
@@ -70,6 +73,11 @@ impl<'a> Sieve<'a> {
             Condition::StreamLabel(name, _) => {
                 let at = TEXTS_MAX + place(&mut self.names, |known| known == name, || name);
                 return (at < u64::BITS as usize).then_some(Test::Fact(at));
+            }
+            Condition::Unusual(Spelling::Pairs, inner) => return self.compile(inner),
+            Condition::Unusual(Spelling::Codes, _) => {
+                self.keeps_codes = true;
+                return Some(Test::Any(Vec::new()));
             }
             Condition::Field(_) => return Some(Test::All(Vec::new())),
             Condition::Text(text) => text.strip_suffix(b"\n").unwrap_or(text).to_ascii_lowercase(),

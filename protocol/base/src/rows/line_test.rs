@@ -39,7 +39,7 @@ pub struct LinePattern<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct Escape<'a> {
     /// Every matching line contains this text. Few others do, so a scan looks for it before the literals.
-    pub sign: &'static str,
+    pub sign: &'static [u8],
     /// Every matching entry meets this condition. An index has no keys for escapes, so it replaces the literals there.
     pub condition: &'a Condition,
     /// Whether only lines [with escaped letters](crate::escapes::has_escaped_letters) match. Blocks list these.

@@ -22,7 +22,7 @@ pub trait Shorten: Sync {
     fn field(&self, syntax: Syntax, path: &[&[u8]]) -> Need<'_>;
 
     /// Returns words of which the path of each needed value has one as a whole run of letters and digits in a key, unless
-    /// a key has a backslash or `=`. Returns `None` if there are no such words.
+    /// a key has a backslash, `#` or `=`. Returns `None` if there are no such words.
     fn words(&self) -> Option<&[Vec<u8>]> {
         None
     }
@@ -36,6 +36,13 @@ pub trait Shorten: Sync {
     /// Returns whether the query may need a field inside a JSON value. Such a value has a space, and after it `=`.
     fn hides_fields(&self, _value: &[u8]) -> bool {
         true
+    }
+
+    /// Returns whether the query reads logfmt as [ordinary text](crate::reading::Items). A line is then needed whole if a needed
+    /// value without quotes is not [plain](crate::reading::is_plain_value), or if a malformed pair has signs. Other
+    /// malformed pairs are values.
+    fn reads_text(&self) -> bool {
+        false
     }
 
     /// Returns how to shorten lines without fields, or `None` if they are needed whole.

@@ -13,6 +13,7 @@ use logmesh_ingest::Limits;
 use logmesh_intake::rules::{Action, Content, Definition, Filter, Rule};
 use logmesh_logql::{Stream, StreamEntry};
 use logmesh_protocol::record::put_metadata;
+use logmesh_query::live_older_readers;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -47,7 +48,7 @@ pub(super) async fn harm(
         let one_in = human_count(one_in.into());
         format!("The rule keeps 1 in {one_in} of them, and whole traces. They get the metadata logmesh_sample_rate.")
     });
-    let older = about_older(services).filter(|_| definition.filters_or_samples());
+    let older = about_older(services, &definition).filter(|_| definition.filters_or_samples());
     let rule = compile(services, name, definition).await?;
     let readers = readers_of(services, rule.definition.clone()).await?;
     let survey = Survey { outcome, depth, ..survey(services, rule, readers.clone()) };
@@ -69,7 +70,7 @@ pub(super) async fn explain(services: &Services, name: &str, text: &str, surveye
         notes.push(format!("The rule matches nothing: {}.", why.reason));
         for other in why.others.into_iter().take(OTHERS_MAX) {
             let flags = flags(&other);
-            let Ok(other) = compile(services, name, other).await else { continue };
+            let Ok(other) = compile(services, name, other.with_present_reading()).await else { continue };
             let found = survey(services, other, Arc::default()).run(services).await.impact;
             if affected(&found) > 0 {
                 let about = if found.tenants.iter().any(|one| one.sampled.is_some()) { "about " } else { "" };
@@ -121,10 +122,11 @@ fn flags(Definition { selector, words, filter, regex, preset, .. }: &Definition)
     Vec::from_iter(fields.iter().filter_map(flag)).join(" ")
 }
 
-/// Returns a sentence if a running member knows neither filters nor samples.
-fn about_older(services: &Services) -> Option<String> {
+/// Returns a sentence if a running member knows neither filters nor samples, or not the reading of a rule.
+fn about_older(services: &Services, rule: &Definition) -> Option<String> {
     let seen = services.seen.borrow().clone();
-    let older = Vec::from_iter(services.members_without_filters().into_iter().map(|node| seen.called(node)));
+    let older = if rule.reading.is_some() { live_older_readers(&seen) } else { services.members_without_filters() };
+    let older = Vec::from_iter(older.into_iter().map(|node| seen.called(node)));
     let first = older.first()?;
     let others = if older.len() > 1 { format!(" and {} more", older.len() - 1) } else { String::new() };
     Some(format!(

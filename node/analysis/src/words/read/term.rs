@@ -4,7 +4,7 @@ mod value;
 
 use std::net::Ipv6Addr;
 
-use logmesh_logql::{CompareOp, Phrase};
+use logmesh_logql::{CompareOp, Phrase, parse_quantity};
 
 use super::super::{KEYS_MAX, Node, Term, Test, Value, WordsError};
 
@@ -55,7 +55,7 @@ fn text_of(word: &str) -> Test {
 
 /// Reads a test of a field, such as `status:502`. With `is_loose`, a space may follow any colon.
 pub(super) fn field(text: &str, is_loose: bool) -> Result<Option<(Node, &str)>, WordsError> {
-    let Some((key, sign, rest)) = head(text, is_loose) else { return Ok(None) };
+    let Some((key, sign, rest)) = head(text, is_loose).or_else(|| spaced_head(text)) else { return Ok(None) };
     if let Some((limits, after)) = value::range(rest).filter(|(_, after)| sign == Sign::Like && is_end(after)) {
         let limit = |(op, limit): (CompareOp, &str)| {
             comparison(&key, op, limit).map(Node::of).ok_or_else(|| WordsError::NoQuantity(limit.to_owned()))
@@ -149,6 +149,17 @@ fn tests(key: &str, value: &Value) -> Vec<Test> {
         tests.push(test);
         tests.extend(is_nested.then(|| Test::Key(vec![key.to_owned()], value.clone())));
     }
+    // After a retry, nginx lists the values of all attempts.
+    match (key, value) {
+        ("upstream" | "upstream_addr" | "upstream_status", Value::Like(parts)) if parts.len() == 1 => {
+            let list = format!("(.*[,:] )?{}(,? .*)?", super::super::escape(&parts[0]));
+            tests.push(Test::Field(key.to_owned(), Value::Pattern(list)));
+        }
+        ("upstream_status" | "upstream_time", Value::Like(_) | Value::Pattern(_) | Value::Compare(..)) => {
+            tests.extend((1..=ATTEMPTS).map(|attempt| Test::Field(format!("{key}_{attempt}"), value.clone())));
+        }
+        _ => {}
+    }
     tests
 }
 
@@ -181,6 +192,24 @@ fn head(text: &str, is_loose: bool) -> Option<(String, Sign, &str)> {
     };
     let is_operator = has_space_after && matches!(bare(value).0, "AND" | "OR" | "NOT");
     (is_field && !is_operator).then_some((key, sign, value))
+}
+
+/// Reads `status: 500` and `user: ann` like `=`, because they may be pasted. A sentence after a colon is text.
+fn spaced_head(text: &str) -> Option<(String, Sign, &str)> {
+    let (key, _, rest) = head(text, true)?;
+    let (value, after) = bare(rest);
+    let next = bare(after.trim_start()).0;
+    let is_alone = next.is_empty() || next.starts_with('-') || next.contains([':', '=']);
+    let is_name =
+        key.starts_with(char::is_lowercase) && value.starts_with(|it: char| it.is_alphanumeric() || it == '/');
+    let is_field = parse_quantity(value.trim_end_matches(',')).is_some() || (is_alone && is_name);
+    let sign = if key == "level" && value::level(&Value::Like(vec![value.to_owned()])).is_some() {
+        Sign::Like
+    } else {
+        Sign::Equal
+    };
+    let is_sentence = BEFORE_SENTENCES.iter().any(|word| word.eq_ignore_ascii_case(&key)) || value.ends_with(':');
+    (sign == Sign::Like || (is_field && !is_sentence)).then_some((key, sign, rest))
 }
 
 /// Reads a key without quotes. Times and addresses are none.
@@ -251,3 +280,22 @@ const SIGNS: [(&str, Sign); 14] = [
 ];
 /// The characters that a backslash escapes outside quotes.
 const ESCAPED: [char; 11] = [' ', '/', ':', '-', '(', ')', '[', ']', '=', '+', '@'];
+/// The words whose colon begins a message.
+const BEFORE_SENTENCES: [&str; 14] = [
+    "cause",
+    "debug",
+    "err",
+    "error",
+    "exception",
+    "failed",
+    "fatal",
+    "info",
+    "message",
+    "msg",
+    "panic",
+    "reason",
+    "warn",
+    "warning",
+];
+/// Number of attempts of nginx that have fields of their own.
+const ATTEMPTS: u8 = 3;

@@ -1,10 +1,12 @@
 //! Lists the values of a line with their keys as they are written. Different keys can become the same label.
 
+use logmesh_base::reading::{Item, Reading, for_fields, is_object};
+
 use super::pick::NoFields;
 use super::text::{push_sanitized, unescape};
 use super::{JsonScanner, Scan};
-use crate::pipeline::labels::{FIELDS_MAX, TooManyFields, as_text};
-use crate::pipeline::logfmt;
+use crate::pipeline::fields::{push_value, visit_items};
+use crate::pipeline::labels::{FIELDS_MAX, as_text};
 
 /// A value of a line in JSON or logfmt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,20 +23,29 @@ pub struct KeyedValue {
 
 /// Returns the values that `fields` finds in a line of JSON or logfmt, also those whose name an earlier one has.
 pub fn keyed_values(line: &[u8]) -> Vec<KeyedValue> {
-    let (mut values, line) = (Vec::new(), line.trim_ascii_start());
-    if line.starts_with(b"{") {
-        let mut scan = Scan { line, at: 0, depth: 0, scratch: &mut JsonScanner::default(), sink: &mut NoFields };
-        scan.keyed(&KeyedValue::default(), &mut values);
-        return values;
-    }
-    _ = logfmt::scan(line, false, |key, text| {
-        if !text.is_empty() {
-            let mut value = KeyedValue::default().member(&as_text(key));
-            text.push_to(&mut value.value);
-            values.push(value);
+    keyed_values_in(&for_fields(line), Reading::PRESENT)
+}
+
+/// Like [`keyed_values`], for a line without colours.
+pub(in crate::pipeline) fn keyed_values_in(line: &[u8], reading: Reading) -> Vec<KeyedValue> {
+    let (mut values, line, scratch) = (Vec::new(), line.trim_ascii_start(), &mut JsonScanner::default());
+    let mut add = |item| match item {
+        _ if values.len() >= FIELDS_MAX => {}
+        Item::Object(object) => {
+            let mut scan = Scan { line: &line[object], at: 0, depth: 0, scratch, sink: &mut NoFields };
+            scan.keyed(&KeyedValue::default(), &mut values);
         }
-        if values.len() < FIELDS_MAX { Ok(()) } else { Err(TooManyFields) }
-    });
+        Item::Pair { key, value, is_quoted } => {
+            let mut pair = KeyedValue::default().member(&as_text(&line[key]));
+            push_value(&line[value], is_quoted, &mut pair.value);
+            values.push(pair);
+        }
+    };
+    if is_object(line) {
+        add(Item::Object(0..line.len()))
+    } else {
+        visit_items(line, reading, add)
+    }
     values
 }
 

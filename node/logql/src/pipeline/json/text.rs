@@ -1,5 +1,6 @@
 //! JSON strings: finding their end, decoding escapes, and converting keys to label names.
 
+use logmesh_base::reading::push_unescaped;
 use memchr::memchr2;
 
 use crate::pipeline::labels::as_text;
@@ -71,43 +72,7 @@ pub(super) fn escape_len(rest: &[u8]) -> Option<usize> {
     }
 }
 
-/// Appends `raw` with its escapes decoded. All escapes must be valid. A lone surrogate becomes U+FFFD.
+/// Appends `raw` with its escapes decoded. A lone surrogate becomes U+FFFD.
 pub(crate) fn unescape(raw: &[u8], out: &mut String) {
-    let mut rest = raw;
-    while let Some(at) = memchr::memchr(b'\\', rest) {
-        out.push_str(&as_text(&rest[..at]));
-        rest = &rest[at..];
-        let simple = match rest.get(1) {
-            Some(b'u') => {
-                let (c, len) = unicode_escape(rest);
-                out.push(c);
-                rest = &rest[len.min(rest.len())..];
-                continue;
-            }
-            Some(b'b') => '\u{8}',
-            Some(b'f') => '\u{c}',
-            Some(b'n') => '\n',
-            Some(b'r') => '\r',
-            Some(b't') => '\t',
-            Some(other) => char::from(*other),
-            None => return,
-        };
-        out.push(simple);
-        rest = &rest[2..];
-    }
-    out.push_str(&as_text(rest));
-}
-
-/// Decodes `\uXXXX` or a surrogate pair. Returns the character and the length of the escape.
-fn unicode_escape(rest: &[u8]) -> (char, usize) {
-    let unit = |at: usize| {
-        let digits = rest.get(at..at + 6)?.strip_prefix(b"\\u")?;
-        u32::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
-    };
-    let Some(first) = unit(0) else { return (char::REPLACEMENT_CHARACTER, 2) };
-    if let (0xD800..=0xDBFF, Some(second @ 0xDC00..=0xDFFF)) = (first, unit(6)) {
-        let c = 0x10000 + ((first - 0xD800) << 10) + (second - 0xDC00);
-        return (char::from_u32(c).unwrap_or(char::REPLACEMENT_CHARACTER), 12);
-    }
-    (char::from_u32(first).unwrap_or(char::REPLACEMENT_CHARACTER), 6)
+    push_unescaped(&as_text(raw), out);
 }

@@ -1,6 +1,7 @@
 //! Shortens lines of plain text for the parsers of fields. JSON parsers only report an error, and `logfmt` finds the pairs
 //! among the words.
 
+use logmesh_base::reading::{has_signs, is_plain_value};
 use logmesh_base::rows::{KeptValue, Template, TextShape, ValueNeed};
 
 use super::NeededFields;
@@ -15,7 +16,7 @@ impl NeededFields {
             Stage::Json(paths) => first == Some(&b'{') || (first == Some(&b'[') && !paths.is_empty()),
             Stage::Unpack => first == Some(&b'{'),
             Stage::Logfmt { .. } => shape.has_quoted_values || self.reads_words(),
-            Stage::Fields(_) => first == Some(&b'{') || shape.has_quoted_values,
+            Stage::Fields(_) => first == Some(&b'{') || shape.has_quoted_values || self.is_unusual(shape.skeleton),
             _ => true,
         };
         if self.uses.parsers.iter().any(may_read) {
@@ -28,6 +29,21 @@ impl NeededFields {
             self.add_pairs(shape.skeleton, &mut template)?;
         }
         Some(template)
+    }
+
+    /// Returns whether `fields` may find other needed fields in a shape than logfmt has.
+    fn is_unusual(&self, skeleton: &[u8]) -> bool {
+        let has = |bytes: &[u8]| skeleton.iter().any(|byte| bytes.contains(byte));
+        // A hole can be a part of a name with a digit, or the digits of an escape with the name after them.
+        let has_digits = self.logfmt.keys().any(|name| name.bytes().any(|byte| byte.is_ascii_digit()));
+        let is_unusual = |word: &[u8]| {
+            let Some(at) = memchr::memchr(b'=', word) else { return false };
+            let (key, value) = (&word[..at], &word[at + 1..]);
+            let is_plain = !has_signs(key) && is_plain_value(value) && !value.contains(&b'=');
+            !is_plain && (has_digits || word.contains(&b'#') || self.may_name(word))
+        };
+        (has(b"\"") && has(b"{#\x1b"))
+            || (has(b"=") && (has(b"\x1b") || skeleton.split(|byte| (1..=b' ').contains(byte)).any(is_unusual)))
     }
 
     /// Adds the needed pairs. A value of the shape is a part of a word, so all lines have their pairs at the same places.

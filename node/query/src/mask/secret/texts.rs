@@ -2,7 +2,9 @@
 
 use data_encoding::HEXLOWER;
 use logmesh_protocol::deletion::Deletion;
+use logmesh_protocol::reading::{Layers, without_colours};
 use logmesh_protocol::record::{Labels, metadata_pairs};
+use logmesh_protocol::version::DiskFormat;
 use logmesh_runtime::recorder::AUDIT_TENANT;
 
 use super::conceal::{CLOSE, OPEN};
@@ -14,6 +16,8 @@ use super::{Hashed, Salt};
 pub struct Texts {
     /// The texts that are found in [all decodings](any_decoding).
     decoded: Vec<(Salt, Hashed)>,
+    /// Those of `decoded` that are also found in all [`Layers`].
+    layered: Vec<(Salt, Hashed)>,
     /// The texts of deletions without [`DECODED`]. They are found in quotes, and in one URL around these.
     quoted: Vec<(Salt, Hashed)>,
 }
@@ -21,12 +25,18 @@ pub struct Texts {
 impl Texts {
     /// Returns the query of the deletion of a text, or why it has none.
     pub fn conceal(text: &str) -> Result<String, String> {
+        Self::conceal_for(text, DiskFormat::PRESENT)
+    }
+
+    /// Like [`Texts::conceal`], in a form that all members of a mesh with this format can read.
+    pub fn conceal_for(text: &str, format: DiskFormat) -> Result<String, String> {
         // Blanking never makes a record longer. A shorter text would also occur by chance.
         if text.len() < Self::BLANK.len() {
             return Err(format!("it must have at least {} bytes; select shorter ones with a query", Self::BLANK.len()));
         }
         let salt: Salt = rand::random();
-        Ok(format!("{PREFIX}{} {}{DECODED}", HEXLOWER.encode(&salt), Hashed::of(&salt, text, false).token()))
+        let layered = if format >= DiskFormat::Seven { LAYERED } else { "" };
+        Ok(format!("{PREFIX}{} {}{DECODED}{layered}", HEXLOWER.encode(&salt), Hashed::of(&salt, text, false).token()))
     }
 
     /// Returns whether a deletion has a text instead of a query.
@@ -36,17 +46,19 @@ impl Texts {
 
     /// Parses the result of [`Texts::conceal`].
     pub(in crate::mask) fn read(query: &str) -> Option<Self> {
-        let unmarked = query.strip_suffix(DECODED);
+        let unmarked = query.trim_end_matches(LAYERED).strip_suffix(DECODED);
         let (salt, token) = unmarked.unwrap_or(query).strip_prefix(PREFIX)?.split_once(' ')?;
         let salt = HEXLOWER.decode(salt.as_bytes()).ok()?.try_into().ok()?;
         let mut texts = Self::default();
         let kind = if unmarked.is_some() { &mut texts.decoded } else { &mut texts.quoted };
         kind.push((salt, Hashed::parse(token.strip_prefix(OPEN)?.strip_suffix(CLOSE)?)?));
+        texts.layered.extend(texts.decoded.iter().filter(|_| query.ends_with(LAYERED)));
         Some(texts)
     }
 
     pub(in crate::mask) fn add(&mut self, others: &Self) {
         self.decoded.extend(&others.decoded);
+        self.layered.extend(&others.layered);
         self.quoted.extend(&others.quoted);
     }
 
@@ -61,6 +73,18 @@ impl Texts {
         let is_in_url = || without_url_escapes(bytes, b' ').is_some_and(|url| self.are_quoted_in(&url, QUOTES_MAX));
         !self.decoded.is_empty() && any_decoding(bytes, |form| has_any(&self.decoded, form))
             || !self.quoted.is_empty() && (self.are_quoted_in(bytes, QUOTES_MAX) || is_in_url())
+            || !self.layered.is_empty() && self.are_in_layers(bytes)
+    }
+
+    fn are_in_layers(&self, bytes: &[u8]) -> bool {
+        let mut layers = Layers::new(bytes);
+        if layers.peel_colours() {
+            let forms = [layers.text().into(), without_colours(bytes)];
+            if forms.iter().any(|plain| any_decoding(plain, |form| has_any(&self.layered, form))) {
+                return true;
+            }
+        }
+        std::iter::from_fn(|| layers.peel().then(|| has_any(&self.layered, layers.text()))).any(|is_found| is_found)
     }
 
     pub(in crate::mask) fn are_in_labels(&self, labels: &Labels) -> bool {
@@ -115,6 +139,8 @@ fn has_any(texts: &[(Salt, Hashed)], bytes: &[u8]) -> bool {
 const PREFIX: &str = "secret:text ";
 /// The end of the query of a deletion that covers all decodings. One without it must keep hiding the same records.
 const DECODED: &str = " decoded";
+/// Follows [`DECODED`] in a deletion that also reads through colours and the escapes of rsyslog. Release 0.2.0 cannot read it.
+const LAYERED: &str = " layered";
 /// Replaces each space in the query of a search for several words.
 const BETWEEN_WORDS: &str = r#"" |* ""#;
 /// Maximum levels of quotes, as in a regular expression in a query in JSON in the audit trail.
@@ -159,9 +185,19 @@ mod tests {
             ("München", "M%FCnchen", false),
             (r"C:\newü", r"C:\new\u00fc", false),
         ] {
-            let query = Texts::conceal(text).unwrap();
+            let query = Texts::conceal_for(text, DiskFormat::Six).unwrap();
             let covers = |query: &str| Texts::read(query).unwrap().are_in(line);
             assert_eq!((covers(&query), covers(query.strip_suffix(DECODED).unwrap())), (true, was_covered), "{line}");
+        }
+    }
+
+    #[test]
+    fn only_new_deletions_read_through_colours() {
+        for (text, line) in
+            [("key=Xq7s", "\x1b[2mkey\x1b[0m=Xq7s"), ("key=a b", r"key\u001b[m=a+b"), ("one\ntwo", "one#012two")]
+        {
+            let covers = |format| Texts::read(&Texts::conceal_for(text, format).unwrap()).unwrap().are_in(line);
+            assert_eq!([DiskFormat::Six, DiskFormat::Seven].map(covers), [false, true], "{line}");
         }
     }
 

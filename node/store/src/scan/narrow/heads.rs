@@ -95,7 +95,11 @@ fn add_labels<'a>(
             let streams = index.candidates(&[Required::one_of(name, [value])]);
             labelled.extend(streams.map(|streams| ((name.as_str(), value.as_str()), streams)));
         }
-        Condition::StreamLabel(..) | Condition::Text(_) | Condition::Value(_) | Condition::Field(_) => {}
+        Condition::StreamLabel(..)
+        | Condition::Text(_)
+        | Condition::Value(_)
+        | Condition::Field(_)
+        | Condition::Unusual(..) => {}
     }
 }
 
