@@ -5,7 +5,7 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { Controls } from "./controls";
 import { csvRow, saveFile } from "./download";
 import { fields } from "./fieldlist";
-import { COLOURED, type Field } from "./fields";
+import type { Field } from "./fields";
 import { filter } from "./filter";
 import { count, length, plural, visible } from "./format";
 import { CopyForGrafana } from "./grafana";
@@ -100,15 +100,15 @@ function Pane({ of }: { of: Answer }): VNode {
 /** Returns where a field comes from. One that is not in the sample of the lines can come from anywhere. */
 function originOf(name: string): Pick<Filter, "source" | "parser"> {
   if (name === "detected_level") return { source: "metadata", parser: null };
-  const { source = "parsed", parser = null } = fields.value.find(field => field.name === name) ?? {};
+  const { source = "parsed" } = fields.value.find(field => field.name === name) ?? {};
   // Lines outside the sample can have other formats.
-  return { source, parser: source !== "parsed" ? null : parser === COLOURED ? parser : "fields" };
+  return { source, parser: source !== "parsed" ? null : "fields" };
 }
 
 /** Adds the parser and the saved fields that a question needs, and merges its ids. */
 export function linesWith(query: string, { by, of, merge }: Pick<Question, "by" | "of"> & Partial<Question>): string {
   const parsers = [...by, of].flatMap(name => (name && originOf(name).parser) || []);
-  const parsed = withParser(query, parsers.includes(COLOURED) ? COLOURED : (parsers[0] ?? null));
+  const parsed = withParser(query, parsers[0] ?? null);
   const merged = by.filter(name => merge?.includes(name)).map(name => merging(name, name));
   return merged.reduce(withStage, withSaved(parsed, [...by, of]));
 }

@@ -7,12 +7,12 @@ import type { Labels, Line } from "./lines";
 import type { Present } from "./narrow";
 import { askCounts, bounds, type Growing } from "./node";
 import type * as api from "./openapi";
+import { forFields, itemsOf } from "./pairs";
 import { withSaved } from "./saved";
 import type { Range } from "./time";
 
-/** The stages that find a field. Some fields occur in lines of several formats. Only `fields` reads access logs. */
-export type Parser = "json" | "logfmt" | "json | logfmt" | "fields" | typeof COLOURED;
-export const COLOURED = "decolorize | fields";
+/** The stages that find a field. Some fields occur in lines of several formats. Only `fields` reads access logs and ordinary text. */
+export type Parser = "json" | "logfmt" | "json | logfmt" | "fields";
 
 interface Found {
   parser: Parser | null;
@@ -21,6 +21,9 @@ interface Found {
   isWhole: boolean;
   /** The arrays of JSON, which are no fields in LogQL. */
   lists?: Labels;
+  /** The fields of the line that this one wraps. */
+  wrapped?: Labels;
+  isAccess?: boolean;
   /** The line as JSON, if it is an object. */
   json: Record<string, unknown> | null;
 }
@@ -45,7 +48,22 @@ const NON_FINITE = new Set(["NaN", "Infinity", "-Infinity"]);
 const keepDigits = (token: string): string =>
   token[0] === '"' || (String(+token) === token && !NON_FINITE.has(token)) ? token : `"${token}"`;
 
+/** The keys whose string is a line, as in reading.rs. */
+const WRAPPERS = ["log", "MESSAGE", "textPayload", "_entry"];
+
 export function parseFields(text: string): Found {
+  const plain = forFields(text);
+  let outer = parseObject(plain) ?? parseText(plain);
+  // The line keeps its colours in the list, so it does not count as whole.
+  if (plain !== text) outer = { ...outer, parser: outer.parser && "fields", isWhole: false, json: null };
+  const key = /\{\s*"/.test(plain) && WRAPPERS.find(key => /[="]/.test(outer.fields[key] ?? ""));
+  if (!key) return outer;
+  const line = forFields(outer.fields[key].trimEnd());
+  const inner = parseObject(line) ?? parseText(line);
+  return inner.parser ? { ...outer, parser: "fields", wrapped: inner.fields } : outer;
+}
+
+function parseObject(text: string): Found | null {
   const fields: Labels = Object.create(null);
   if (/^\s*\{/.test(text)) {
     try {
@@ -66,27 +84,36 @@ export function parseFields(text: string): Found {
       // The line only looks like JSON.
     }
   }
-  const plain = text.includes("\x1b[") ? text.replace(/\x1b\[[\d;:]*[mK]/g, "") : text;
-  // The line keeps its colours in the list, so it does not count as whole.
-  if (plain !== text && plain.includes("=") && !plain.includes("\x1b[")) {
-    const inner = parseFields(plain);
-    return { parser: inner.parser && COLOURED, fields: inner.fields, isWhole: false, json: null };
-  }
+  return null;
+}
+
+function parseText(text: string): Found {
+  const fields: Labels = Object.create(null);
   const access = parseAccess(text);
   const pairs = access?.rest ?? text;
   let isWhole = !pairs.replace(PAIR, "").trim();
   let parser: Parser = "logfmt";
   const keys = new Set<string>();
-  for (const [, key, value] of pairs.matchAll(PAIR)) {
+  const ofLogfmt = new Set(Array.from(pairs.matchAll(PAIR), ([pair]) => pair.trim()));
+  for (const item of itemsOf(pairs)) {
+    if (typeof item === "string") {
+      for (const [name, value] of Object.entries((!access && parseObject(item)?.fields) || {})) fields[name] ??= value;
+      parser = "fields";
+      continue;
+    }
+    const [key, bare, isQuoted] = item;
+    const value = isQuoted ? `"${bare}"` : bare;
+    if (!ofLogfmt.has(`${key}=${value}`) || (!isQuoted && bare.includes("="))) parser = "fields";
     const name = labelName(key);
     const replaces = name in fields && key === name && !keys.has(key);
     keys.add(key);
     if (name in fields) isWhole = false;
     if (replaces) parser = "fields";
     if (replaces || !(name in fields || (access && NO_PAIR.test(name))))
-      fields[name] = value[0] === '"' ? unquote(value) : value;
+      fields[name] = isQuoted ? unquote(value) : value;
   }
-  if (access) return { parser: "fields", fields: { ...fields, ...access.fields }, isWhole: access.isWhole, json: null };
+  if (access)
+    return { ...access, parser: "fields", fields: { ...fields, ...access.fields }, isAccess: true, json: null };
   return { parser: Object.keys(fields).length ? parser : null, fields, isWhole, json: null };
 }
 
@@ -113,7 +140,8 @@ function unquote(text: string): string {
 export function sourcesOf(line: Line): Record<Source, Labels> {
   const { parsed, labels, metadata, saved } = line;
   const isParsed = Object.keys(parsed).some(name => !name.startsWith("__"));
-  const own = isParsed || line.text.length > TEXT_MAX ? parsed : findFields(line).fields;
+  const found = isParsed || line.text.length > TEXT_MAX ? null : findFields(line);
+  const own = found?.wrapped ? { ...found.wrapped, ...found.fields } : (found?.fields ?? parsed);
   return { labels, metadata, parsed: saved ? { ...saved, ...own } : own };
 }
 
@@ -193,7 +221,7 @@ export function summarise(lines: readonly Line[]): Field[] {
 }
 
 const both = (a: Parser, b: Parser): Parser =>
-  a === b ? a : (([COLOURED, "fields"] as const).find(wide => wide === a || wide === b) ?? "json | logfmt");
+  a === b ? a : a === "fields" || b === "fields" ? "fields" : "json | logfmt";
 
 /** Ids look like numbers, but their median says nothing. */
 const ID_NAME = /(^|_)(id|ids|uuid|order|user|port|pid|line|time|ts|timestamp|number|seq|status|code)$/i;

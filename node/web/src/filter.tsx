@@ -2,7 +2,6 @@
 
 import type { ComponentChildren, VNode } from "preact";
 import { ColumnButton, toggleColumn } from "./columns";
-import { COLOURED } from "./fields";
 import { beginning, findEverywhere } from "./follow";
 import { Icon } from "./icon";
 import { focusActive } from "./list";
@@ -32,8 +31,6 @@ export function chooseLevels(levels: string[]): Promise<void> {
   );
 }
 
-const isColoured = ({ parser }: Filter): boolean => parser === COLOURED;
-
 /** Adds filters to the search: as words, unless it is in LogQL. `more` changes the place before that. */
 export async function filter(filters: Filter | Filter[], more: Partial<Place> = {}): Promise<void> {
   const { query, words } = { ...place.value, ...more };
@@ -41,7 +38,7 @@ export async function filter(filters: Filter | Filter[], more: Partial<Place> = 
   const all = [filters].flat();
   const change =
     takesWords({ ...place.value, query }) && all.every(isTerm)
-      ? { words: all.reduce(withTerm, words), query: all.some(isColoured) ? withStage(query, "| decolorize") : query }
+      ? { words: all.reduce(withTerm, words), query }
       : { query: all.reduce((query, one) => withFilter(withSaved(query, [one.name]), one), query) };
   await refine({ ...more, ...change });
   // Someone may have begun to type while the nodes were counting.

@@ -93,7 +93,7 @@ export function readable(line: Line, { columns, wanted, trace }: Context): Run[]
   const found = findFields(line);
   if (!found.isWhole) return null;
   const fields = new Map(Object.entries({ ...found.fields, ...found.lists }));
-  const message = found.parser === "fields" && !found.json ? takeRequest(fields) : takeMessage(fields);
+  const message = found.isAccess ? takeRequest(fields) : takeMessage(fields);
   const host = hostOf(line)?.[1];
   const rest = [...fields].filter(
     ([name, value]) =>

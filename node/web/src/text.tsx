@@ -44,7 +44,8 @@ export function textOfLine(line: Line, room: keyof typeof SHOWN | number, contex
 }
 
 function verbatim(line: Line, text: string): Run[] {
-  const hasKeys = text.length < 10_000 && !text.includes("\x1b") && /json|logfmt/.test(findFields(line).parser ?? "");
+  const plain = text.length < 10_000 && !text.includes("\x1b") ? findFields(line) : null;
+  const hasKeys = !!plain?.parser && !plain.isAccess;
   return hasKeys ? text.split(KEY).map((text, at) => ({ text, style: at % 2 ? "k" : "" })) : [{ text, style: "" }];
 }
 
