@@ -73,7 +73,7 @@ fn a_name_is_read_in_the_case_and_the_place_that_its_streams_have() {
 }
 
 fn push(client: &Client, service: &str, line: &str) {
-    let numbered = wrappings(line).into_iter().enumerate().map(|(at, line)| json!([line, { "n": at.to_string() }]));
+    let numbered = wrappings(line).into_iter().enumerate().map(|(at, line)| json!([line, { "form": at.to_string() }]));
     push_recent(client, service, &numbered.collect::<Vec<Value>>());
 }
 
