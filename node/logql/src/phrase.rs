@@ -248,6 +248,8 @@ mod tests {
             ("error", "\x1b[01;31m\x1b[Kerror"),
             ("status=503", "\x1b[2mstatus\x1b[0m=503"),
             ("error no db", r#""\u001b[31mERROR\u001b[0m no db""#),
+            ("id=1234567", r#""\u001b[1m id\u001b[2m\u003d\u001b[0m1234567.""#),
+            ("id=1234567", r#""id#033[2m\u003d#033[0m1234567.""#),
             ("q=red shoes", "q#033[0m=red+shoes"),
         ] {
             let Ok(crate::Expr::Log(log)) = crate::parse(&format!("{{a=`b`}} |* `{written}`")) else { panic!() };

@@ -118,15 +118,19 @@ impl Escaped {
         if !self.literals.is_empty() && self.literals.iter().all(|it| memmem::find(&lower, &it.text).is_none()) {
             return false;
         }
-        let line = &*if self.needs_colours { without_colours(line) } else { line.into() };
         self.is_in(line, &|letter| self.fixed.has(letter))
-            || (self.folds_i && self.regex.is_match(&with_plain_i(line)))
+            || (self.folds_i && self.has_phrase(&with_plain_i(line)))
             || (has_escaped_letters(line) && self.is_in(line, &|_| false))
+    }
+
+    /// Tests a decoded text. Before the decoding, a colour code next to an escape would seem to be within a word.
+    fn has_phrase(&self, text: &[u8]) -> bool {
+        if self.needs_colours { self.regex.is_match(&without_colours(text)) } else { self.regex.is_match(text) }
     }
 
     fn is_in(&self, line: &[u8], is_fixed: &impl Fn(char) -> bool) -> bool {
         let text = without_backslashes(line, is_fixed);
-        let has_phrase = |plus: u8| self.regex.is_match(as_text(&without_percents(&text, plus, is_fixed)).as_bytes());
+        let has_phrase = |plus: u8| self.has_phrase(as_text(&without_percents(&text, plus, is_fixed)).as_bytes());
         has_phrase(b'+') || (text.contains(&b'+') && has_phrase(b' '))
     }
 }
