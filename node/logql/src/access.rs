@@ -53,7 +53,7 @@ const OWN: [&str; 10] =
 /// The parts of `access.txt` that only add fields.
 const OPTIONAL: [&str; 4] = ["REQUEST_PARTS", "COMBINED_END", "ENVOY_END", "REST"];
 /// The parts that differ in the first reading. Stored rules rely on them.
-const FIRST_PARTS: [(&str, &str); 6] = [
+const FIRST_PARTS: [(&str, &str); 7] = [
     ("HEADER", "(?:%SYSLOG%)?"),
     (
         "COMMON",
@@ -61,6 +61,7 @@ const FIRST_PARTS: [(&str, &str); 6] = [
     ),
     ("DURATIONS", "%LIST%"),
     ("STATUSES", "%LIST%"),
+    ("FIRST", r#"[^\x00- ,{\["][^ ,]*"#),
     ("NEXT", ", "),
     ("REQUEST", r#""(?:%REQUEST_PARTS%(?:[^" \\]|\\.)%TEXT%|)""#),
 ];

@@ -52,7 +52,7 @@ REST = [^\\n]*
 WORDS = (?: [^ "]*"%TEXT%"| [^ "]+)*?
 NUMBER_END = (?:[^.0-9]|$)
 OTHERS = (?: (?:[a-z_]+=)?"%TEXT%"| [a-z_]+=[^ "]*)*?
-FIRST = [^\\x00- ,{\\["][^ ,]*
+FIRST = [^\\x00- ,{\\["#][^ ,]*
 LIST = %ITEM%(?:%NEXT%%ITEM%)*
 ITEM = [^ ,]+
 NEXT = (?:, | : )
