@@ -36,6 +36,8 @@ pub(crate) struct Job {
     /// Whether columns become metadata. A job that changes its lines may do so to remove a secret, so it must ask for this.
     pub(crate) keeps_columns: bool,
     pub(crate) multiline: Option<Multiline>,
+    /// Whether the status mentions stack traces, because the job neither joins lines nor declines to.
+    pub(crate) reports_traces: bool,
     pub(crate) multiline_timeout: Duration,
     pub(crate) extract: Extract,
     pub(crate) drop: RegexSet,
@@ -50,6 +52,7 @@ impl Job {
     /// Parses a job, and adds the settings that apply to all jobs.
     pub(crate) fn new(all: &Settings, job: &JobSettings, compile: Compile) -> Result<Self, String> {
         check_label_names(job.labels.keys().chain(job.labels_from.keys()))?;
+        let multiline = Multiline::parse(if job.multiline.is_empty() { &all.multiline } else { &job.multiline })?;
         Ok(Self {
             name: job.name.clone(),
             paths: globs::paths(&job.paths)?,
@@ -64,7 +67,8 @@ impl Job {
                 Format::Docker | Format::Cri => return Err("only the format `plain` has a `header`".to_owned()),
             },
             keeps_columns: !job.header.is_empty() || (job.stages.is_empty() && job.line_from.is_empty()),
-            multiline: Multiline::parse(if job.multiline.is_empty() { &all.multiline } else { &job.multiline })?,
+            reports_traces: multiline.is_none() && job.multiline.is_empty(),
+            multiline,
             multiline_timeout: timeout(&job.multiline_timeout)?,
             extract: Extract::new(job)?,
             drop: RegexSet::new(&job.drop).map_err(|error| error.to_string())?,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use logmesh_ingest::text::without_colours;
 use regex::bytes::{Regex, RegexBuilder};
 
+pub(crate) use self::traces::is_frame;
 use self::traces::{LANGUAGES, Language, Phase};
 
 /// A rule that joins lines.

@@ -19,7 +19,7 @@ use crate::metadata::Metadata;
 use crate::order::{Order, Repeats};
 use crate::table::{Columns, Header, Row, Rows};
 use crate::text::{Encoding, Splitter, parse_encoding};
-use crate::timestamps::{Finding, TimestampFormat, TimestampReader};
+use crate::timestamps::{Finding, Neighbours, TimestampFormat, TimestampReader};
 
 /// The statements of a sender about its lines.
 #[derive(Clone, Debug, Default)]
@@ -79,22 +79,23 @@ pub fn decode_as(
     // Some clients name Latin-1 whatever they send.
     let encoding = reading.encoding.filter(|_| body.contains(&0) || std::str::from_utf8(body).is_err());
     let (mut metadata, mut times) = (Metadata::new(limits), Times::new(reading, limits, now));
-    let mut push = |columns: Option<&Columns>, record: &str| {
+    let mut push = |columns: Option<&Columns>, record: &str, rest: &[u8]| {
         let row = Row::of(columns, record);
         metadata.clear();
         row.fields.iter().for_each(|(name, value)| metadata.put(name, value));
-        collector.push(stream, times.of(record, &row), &metadata, record)
+        collector.push(stream, times.of(record, &row, rest), &metadata, record)
     };
-    let (mut rows, mut finished) = (Rows::new(&Header::Auto), Vec::new());
+    let (mut rows, mut finished, mut rest) = (Rows::new(&Header::Auto), Vec::new(), body);
     for line in Splitter::new(encoding, usize::MAX).lines(body, true) {
+        rest = rest.get(line.length..).unwrap_or_default();
         let is_row = rows.add(&line.text, |columns, row| finished.push((columns, row)));
-        finished.drain(..).try_for_each(|(columns, row)| push(Some(&columns), &row))?;
+        finished.drain(..).try_for_each(|(columns, row)| push(Some(&columns), &row, &[]))?;
         if !is_row && !line.is_blank() {
-            push(None, &line.text)?;
+            push(None, &line.text, rest)?;
         }
     }
     rows.finish(|columns, row| finished.push((columns, row)));
-    finished.iter().try_for_each(|(columns, row)| push(Some(columns), row))?;
+    finished.iter().try_for_each(|(columns, row)| push(Some(columns), row, &[]))?;
     Ok(Accepted { doubts: times.doubts, ..collector.finish() })
 }
 
@@ -109,6 +110,7 @@ struct Times {
     arrival: i64,
     /// The last timestamp, which lines without one follow.
     last: Option<i64>,
+    neighbours: Neighbours,
     objects: Order,
     repeats: Repeats,
     doubts: Doubts,
@@ -127,20 +129,27 @@ impl Times {
             timely: now.saturating_sub(limits.past_max).as_nanos()..=now.saturating_add(limits.future_max).as_nanos(),
             arrival: now.as_nanos(),
             last: None,
+            neighbours: Neighbours::default(),
             objects: Order::default(),
             repeats: Repeats::new(TIMESTAMPS_MAX),
             doubts: Doubts::default(),
         }
     }
 
+    /// Returns the time of a line, after which the body has the bytes `rest`.
     #[inline]
-    fn of(&mut self, line: &str, row: &Row<'_>) -> i64 {
+    fn of(&mut self, line: &str, row: &Row<'_>, rest: &[u8]) -> i64 {
         let arrival = self.arrival;
         self.arrival = arrival.saturating_add(1);
         if !self.has_format && !line.starts_with('{') && !row.has_time() {
             return arrival;
         }
-        let Finding { found, doubt } = row.time(&self.reader, line.as_bytes());
+        let mut finding = row.time(&self.reader, line.as_bytes());
+        if self.has_format {
+            let following = rest[..rest.len().min(FOLLOWING_BYTES_MAX)].split(|byte| *byte == b'\n');
+            finding = self.neighbours.check(&self.reader, finding, following);
+        }
+        let Finding { found, doubt } = finding;
         if let Some(doubt) = doubt {
             self.doubts.add(doubt);
         }
@@ -158,6 +167,8 @@ impl Times {
 
 /// The fields whose time applies even if it is outside the limits, so that the line is rejected.
 const TIME_KEYS: [&str; 4] = ["\"timestamp\"", "\"time\"", "\"ts\"", "\"@timestamp\""];
+/// Maximum bytes after a line in which the next timestamp is looked for.
+const FOLLOWING_BYTES_MAX: usize = 2 << 10;
 /// Maximum timestamps that a request remembers, in up to 4 MiB.
 const TIMESTAMPS_MAX: usize = 100_000;
 
@@ -215,7 +226,7 @@ mod tests {
     fn of_object(line: &[u8]) -> Option<i64> {
         let now = NOW.as_nanos() + 7;
         let mut times = Times::new(&Reading::default(), &plain_limits(), Timestamp::from_nanos(now));
-        Some(times.of(std::str::from_utf8(line).unwrap(), &Row::default())).filter(|time| *time != now)
+        Some(times.of(std::str::from_utf8(line).unwrap(), &Row::default(), &[])).filter(|time| *time != now)
     }
 
     #[test]

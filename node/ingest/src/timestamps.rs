@@ -11,6 +11,7 @@ mod fields;
 mod head;
 mod layout;
 mod lookalike;
+mod neighbours;
 mod object;
 mod pairs;
 mod pattern;
@@ -29,6 +30,7 @@ pub use self::doubt::Doubt;
 pub use self::fields::field_rank;
 pub(crate) use self::fields::is_zone_field;
 use self::fields::{Fields, Role};
+pub use self::neighbours::Neighbours;
 use self::zones::Zone;
 use crate::text::without_colours;
 
@@ -82,12 +84,19 @@ impl Finding {
         self.found.map(|found| found.nanos)
     }
 
+    fn after(self, lead: Lead) -> Self {
+        Self { found: self.found.map(|found| FoundTimestamp { lead, ..found }), ..self }
+    }
+
     fn missing(doubt: Doubt) -> Self {
         Self { found: None, doubt: Some(doubt) }
     }
 
     fn of_unix(nanos: i64) -> Self {
-        Self { found: Some(FoundTimestamp { nanos, layout: Layout::Epoch, is_local: false }), doubt: None }
+        Self {
+            found: Some(FoundTimestamp { nanos, layout: Layout::Epoch, is_local: false, lead: Lead::Nothing }),
+            doubt: None,
+        }
     }
 }
 
@@ -106,6 +115,20 @@ pub struct FoundTimestamp {
     pub layout: Layout,
     /// Whether the timestamp had no time zone, so that [`TimestampReader::zone`] was used.
     pub is_local: bool,
+    pub(crate) lead: Lead,
+}
+
+/// The text before a timestamp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lead {
+    /// The timestamp begins its line, or is in a field that loggers use.
+    Nothing,
+    /// A level, a number or a text in brackets.
+    Header,
+    /// A word with this hash, which may name a program or a date.
+    Word(u16),
+    /// An indentation, the key `date`, or a whole message.
+    Message,
 }
 
 /// How a timestamp is written.
@@ -190,7 +213,7 @@ impl TimestampReader {
                 let mut fields = Fields::new(self);
                 let roles = cells.iter().filter_map(|(name, cell)| Some((Role::of(name)?, cell.as_bytes())));
                 roles.for_each(|(role, cell)| fields.offer(role, cell.into()));
-                fields.finish()
+                fields.finish().after(Lead::Nothing)
             }
             TimestampFormat::Only(_) | TimestampFormat::Pattern(_) => {
                 self.read(Vec::from_iter(cells.iter().map(|(_, cell)| &**cell)).join(" ").as_bytes())
@@ -231,6 +254,7 @@ impl TimestampReader {
         self.read_leading(line)
             .or_else(|| self.read_leading(head::without_container(line)?))
             .or_else(|| head::in_brackets(head).map(|reading| self.resolve(&reading)))
+            .or_else(|| Some(object::read(self, head::fields_of_winston(line)?).after(Lead::Message)))
             .unwrap_or_else(|| Finding { found: None, doubt: lookalike::in_line(head) })
     }
 
@@ -245,7 +269,7 @@ impl TimestampReader {
                 Some(reading) if reading.zone == Zone::Unstated && head::is_w3c(line, reading.end) => {
                     self.resolve(&layout::Reading { zone: Zone::Offset(0), ..reading })
                 }
-                Some(reading) => self.resolve(&reading),
+                Some(reading) => self.resolve(&reading).after(spot.lead(head)),
                 None if !has_read_pairs && spot.is_pair(head) => {
                     has_read_pairs = true;
                     pairs::read(self, &line[spot.word..])

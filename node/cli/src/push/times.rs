@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use logmesh_ingest::Repeats;
 use logmesh_ingest::table::Row;
-use logmesh_ingest::timestamps::{Doubt, Finding, FoundTimestamp, Layout, TimestampReader};
+use logmesh_ingest::timestamps::{Doubt, Finding, FoundTimestamp, Layout, Neighbours, TimestampReader};
 
 /// The times of the lines of one source.
 ///
@@ -21,6 +21,7 @@ pub(super) struct LineTimes {
     /// lines without a timestamp.
     is_live: bool,
     last: Option<Last>,
+    neighbours: Neighbours,
     repeats: Repeats,
     /// The doubts about the lines of the last call, each with the index of its first line and the number of lines.
     pub(super) doubts: BTreeMap<Doubt, (usize, u64)>,
@@ -53,7 +54,15 @@ impl LineTimes {
     /// Returns the times of a source. Without a reader, all lines get the current time.
     pub(super) fn new(reader: Option<TimestampReader>, is_live: bool) -> Self {
         let repeats = Repeats::new(TIMESTAMPS_MAX);
-        Self { reader, is_live, last: None, repeats, doubts: BTreeMap::new(), seen: SeenTimes::default() }
+        Self {
+            reader,
+            is_live,
+            last: None,
+            neighbours: Neighbours::default(),
+            repeats,
+            doubts: BTreeMap::new(),
+            seen: SeenTimes::default(),
+        }
     }
 
     /// Returns the time of each line, in nanoseconds since 1970.
@@ -65,8 +74,9 @@ impl LineTimes {
         let future = now_nanos().saturating_add(FUTURE_NANOS_MAX);
         self.doubts.clear();
         for (line, row) in lines.iter().zip(rows) {
-            let Finding { found, doubt } =
-                self.reader.as_ref().map(|reader| row.time(reader, line)).unwrap_or_default();
+            let following = lines[times.len() + 1..].iter().copied();
+            let read = |reader| self.neighbours.check(reader, row.time(reader, line), following);
+            let Finding { found, doubt } = self.reader.as_ref().map(read).unwrap_or_default();
             let is_future = found.is_some_and(|found| found.is_local && found.nanos > future);
             if let Some(doubt) = doubt.or(is_future.then_some(Doubt::Future)) {
                 self.doubts.entry(doubt).or_insert((times.len(), 0)).1 += 1;
@@ -188,6 +198,13 @@ mod tests {
         let since: Vec<i64> = given.iter().map(|time| time - 1_000_000_000 * SECOND).collect();
         assert_eq!(since, [0, 1, SECOND, 2, 3, SECOND + 1]);
         assert_eq!(times(&lines[..4]).0, given[..4]);
+    }
+
+    #[test]
+    fn a_line_that_mentions_a_date_stays_with_its_neighbours() {
+        let (own, mention) = ("2001-09-09 01:46:40 a", "Commit: 2001-01-01T09:00:00Z");
+        let given = times(&[mention, own, mention, "panic: no config", own]).0;
+        assert_eq!(given, [-1, 0, 1, 2, 3].map(|nanos| 1_000_000_000 * SECOND + nanos));
     }
 
     #[test]

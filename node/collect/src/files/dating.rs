@@ -6,8 +6,9 @@ use std::time::Duration;
 use logmesh_base::time::Timestamp;
 use logmesh_ingest::Repeats;
 use logmesh_ingest::table::Row;
-use logmesh_ingest::timestamps::{Doubt, TimestampFormat, TimestampReader};
+use logmesh_ingest::timestamps::{Doubt, Neighbours, TimestampFormat, TimestampReader};
 
+use super::lines::Text;
 use crate::status::SourceStatus;
 use crate::times::{Times, between, width};
 
@@ -15,6 +16,7 @@ use crate::times::{Times, between, width};
 pub(super) struct Dating {
     /// The last timestamp since the reader was at the end. Lines without one follow its line.
     dated: Option<Timestamp>,
+    neighbours: Neighbours,
     repeats: Repeats,
     /// Number of records for each cause, until they are reported.
     causes: BTreeMap<Cause, u64>,
@@ -25,8 +27,8 @@ pub(super) struct Dating {
 pub(super) enum Source<'a> {
     /// The value of the field that the job names.
     Field(&'a str),
-    /// The line, or its columns.
-    Line(&'a Row<'a>),
+    /// The line, or its columns. The records after it show whether a date is only mentioned.
+    Line(&'a Row<'a>, &'a [Text]),
 }
 
 /// The times between which a line can have been written.
@@ -50,7 +52,12 @@ enum Cause {
 
 impl Dating {
     pub(super) fn new() -> Self {
-        Self { dated: None, repeats: Repeats::new(TIMESTAMPS_MAX), causes: BTreeMap::new() }
+        Self {
+            dated: None,
+            neighbours: Neighbours::default(),
+            repeats: Repeats::new(TIMESTAMPS_MAX),
+            causes: BTreeMap::new(),
+        }
     }
 
     /// Returns the timestamp of a line. Ignores a guess before the bounds, because such a date is a part of the message and
@@ -64,9 +71,12 @@ impl Dating {
     ) -> Option<Timestamp> {
         let finding = match source {
             Source::Field(field) => reader.read(field.as_bytes()),
-            Source::Line(row) => row.time(reader, line.as_bytes()),
+            Source::Line(row, following) => {
+                let following = following.iter().map(|record| record.text.as_bytes());
+                self.neighbours.check(reader, row.time(reader, line.as_bytes()), following)
+            }
         };
-        let is_guess = matches!(source, Source::Line(_)) && reader.format == TimestampFormat::Common;
+        let is_guess = matches!(source, Source::Line(..)) && reader.format == TimestampFormat::Common;
         let is_local = finding.found.is_some_and(|found| found.is_local);
         let time = finding.nanos().map(Timestamp::from_nanos);
         let ignored = match time {

@@ -20,6 +20,7 @@ use crate::access::Access;
 use crate::collected::{Collected, Labels, OWN_NAME, OwnLimit, Record, labels_of};
 use crate::containers::{PodLog, STREAMS, docker_labels, docker_mark};
 use crate::job::Job;
+use crate::multiline::is_frame;
 use crate::pods::{Container, Pods};
 use crate::settings::Format;
 use crate::status::SourceStatus;
@@ -308,11 +309,19 @@ impl Reader {
         for (annotation, cause) in self.container.iter().flat_map(|container| &container.faults) {
             context.status.warn((*cause).to_owned(), annotation, &position.log, self.lines.finished.len() as u64);
         }
-        for text in std::mem::take(&mut self.lines.finished) {
+        let is_annotated = self.container.as_ref().is_some_and(|container| container.multiline.is_some());
+        if job.reports_traces && !is_annotated && !is_excluded {
+            let frames = self.lines.finished.iter().filter(|record| is_frame(&record.text)).count();
+            if frames > 0 {
+                context.status.warn(UNJOINED.to_owned(), "multiline", &position.log, frames as u64);
+            }
+        }
+        let mut records = std::mem::take(&mut self.lines.finished).into_iter();
+        while let Some(text) = records.next() {
             let (line, fields) = (&text.text, job.extract.fields(&text.text));
             let earliest = if text.offset >= Some(position.history_bytes) { appended } else { Timestamp::MIN };
             let row = Row::of(text.columns.as_deref(), line);
-            let source = job.extract.timestamp(&fields).map_or(Source::Line(&row), Source::Field);
+            let source = job.extract.timestamp(&fields).map_or(Source::Line(&row, records.as_slice()), Source::Field);
             let find = || self.dating.find(timestamps.as_ref()?, source, line, Bounds { earliest, latest });
             let mut written = text.time.or_else(find);
             let columns = row.fields.iter().filter(|_| job.keeps_columns);
@@ -382,6 +391,7 @@ impl Reader {
     }
 }
 
+const UNJOINED: &str = "each line of a stack trace is a record of its own; the preset \"auto\" joins them";
 /// How long a file must keep its size to count as written again. An append changes the time just before the size.
 const RERUN_WAIT: Duration = Duration::from_millis(200);
 /// How long a rotated or deleted file stays open after its last change. A rotated file is opened again if it grows.

@@ -97,6 +97,11 @@ pub(super) fn judge(language: Option<Language>, before: Before<'_>, line: &[u8])
     }
 }
 
+/// Returns whether a line is a frame of a stack trace. The first byte decides for most other lines.
+pub(crate) fn is_frame(line: &str) -> bool {
+    line.starts_with([' ', '\t', '#']) && matches!(role_of(None, line.as_bytes()), Some(Role::Leads(_)))
+}
+
 /// Returns the verdict on a line that has no mark of its own.
 fn judge_text(before: Before<'_>) -> (Verdict, Phase) {
     match before.phase {

@@ -35,6 +35,16 @@ fn a_date_in_a_new_line_does_not_make_it_old() {
 }
 
 #[test]
+fn a_date_in_a_line_of_the_history_does_not_make_it_old() {
+    let (mut world, own) = (World::new(), "2027-01-15T07:00:00Z");
+    for mention in ["Built: 2024-01-01T09:00:00Z", "Commit: 2024-01-01T09:00:00Z", "2024-01-01 09:00:00 | a row"] {
+        world.append("a.log", format!("{own} start\n{mention}\npanic: no config\n{own} stop\n"));
+    }
+    world.settle();
+    assert_eq!(world.records.iter().filter(|record| is_near(record.time, time(own))).count(), 12);
+}
+
+#[test]
 fn history_and_the_lines_of_a_downtime_keep_their_timestamps() {
     let mut world = World::new();
     world.append("a.log.1", "2027-01-13T00:00:00Z\n");
@@ -82,6 +92,8 @@ fn the_status_names_the_setting_for_lines_that_may_be_misread() {
     for (history, appended, expected) in [
         (&b"A header\n2027-01-15 07:00:00 a\n  more\n"[..], "2027-01-15 08:00:00 b\nplain\n", None),
         (b"", "no time\n", None),
+        (b"", "Traceback (most recent call last):\n  File \"a.py\", line 1\nKeyError: 1\n", Some("multiline")),
+        (b"", "java.io.IOException\n\tat Shop.main(Shop.java:1)\n", Some("multiline")),
         (b"no time\n", "", Some("timestamp")),
         (b"2027-01-15 07:00:00 a\n2027|015|07:00 b\n", "", Some("timestamp")),
         (b"2027-01-15 07:00:00 gr\xfcn\n", "", Some("encoding")),

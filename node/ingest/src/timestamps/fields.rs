@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use memchr::memmem::Finder;
 
 use super::zones::Zone;
-use super::{Doubt, Finding, FoundTimestamp, Layout, TimestampReader, layout, lookalike, unix};
+use super::{Doubt, Finding, FoundTimestamp, Layout, Lead, TimestampReader, layout, lookalike, unix};
 
 /// Returns the rank of a field as the time of its line or document, or `None` if it holds no such time. The lowest rank
 /// wins. Names that only loggers use come before those that programs also give to their own dates.
@@ -157,6 +157,7 @@ impl<'a> Fields<'a> {
             (Some((rank, finding)), Some((better, doubt))) if better < rank => {
                 Finding { doubt: Some(doubt), ..finding }
             }
+            (Some((DATE_RANK, finding)), _) => finding.after(Lead::Message),
             (Some((_, finding)), _) => finding,
             (None, unread) => Finding { found: None, doubt: unread.map(|(_, doubt)| doubt) },
         }

@@ -1,10 +1,10 @@
 //! Finds the places near the beginning of a line where its timestamp can stand, by the words that may precede it.
 
-use memchr::memchr_iter;
+use memchr::{memchr_iter, memmem};
 
-use super::Layout;
 use super::cursor::Cursor;
 use super::layout::{self, Reading};
+use super::{Layout, Lead};
 
 /// A word of a line before which there are only words that programs write before a timestamp.
 #[derive(Clone, Copy)]
@@ -19,6 +19,20 @@ impl Spot {
     pub(super) fn read(self, line: &[u8]) -> Option<Reading<'_>> {
         let at = skip_ids(line, self.word + opening(&line[self.word..]));
         layout::read(line, at, self.is_first || is_number_before_date(&line[at..]))
+    }
+
+    /// Returns the kind of text before this word.
+    pub(super) fn lead(self, line: &[u8]) -> Lead {
+        if self.is_first {
+            return if self.word == 0 { Lead::Nothing } else { Lead::Message };
+        }
+        let word = line[..self.word].trim_ascii_end().rsplit(u8::is_ascii_whitespace).next().unwrap_or_default();
+        let name = word.strip_suffix(b":").unwrap_or(word);
+        let is_letter = |byte: &u8| byte.is_ascii_alphabetic() || !byte.is_ascii();
+        if !name.last().is_some_and(is_letter) || name[0].is_ascii_digit() || is_level(name) {
+            return Lead::Header;
+        }
+        Lead::Word(name.iter().fold(0, |hash: u16, byte| hash.wrapping_mul(31) ^ u16::from(*byte)))
     }
 
     /// Returns whether the word begins with `key=`.
@@ -47,6 +61,16 @@ pub(super) fn without_container(line: &[u8]) -> Option<&[u8]> {
     let bar = end + spaces(line, end);
     let is_bar = end > 0 && line[bar..].starts_with(b"| ");
     is_bar.then(|| &line[bar + 2..])
+}
+
+/// Returns the object in `info: message {"timestamp":"…"}`, the format `simple` of winston.
+pub(super) fn fields_of_winston(line: &[u8]) -> Option<&[u8]> {
+    if !line.ends_with(b"}") || !line[0].is_ascii_lowercase() {
+        return None;
+    }
+    line[..end_of_word(line, 0)].strip_suffix(b":").filter(|level| is_level(level))?;
+    let object = &line[memmem::find(line, b" {\"")? + 1..];
+    memmem::find(object, b"\"timestamp\":\"").map(|_| object)
 }
 
 /// Reads `[17/Dec/2026:11:51:57 +0000]` and `[Thu Dec 17 11:51:57 2026]`, which may follow any text.
@@ -95,7 +119,15 @@ fn skip_word(line: &[u8], Spot { word: at, is_first }: Spot) -> Option<usize> {
     }
     // The first word can be the name of a program: `update-alternatives 2026-12-17 11:51:57: run with …`
     let is_program = is_first && line.get(end + 1).is_some_and(u8::is_ascii_digit);
-    skip_column(line, at).or_else(|| skip_known_word(line, at, end)).or(is_program.then_some(end))
+    skip_column(line, at)
+        .or_else(|| skip_known_word(line, at, end))
+        .or_else(|| (is_program || is_logger(line, at, end)).then_some(end))
+}
+
+/// Returns whether a word is the name in `shop - INFO - TIME` or `INFO - shop - TIME`, as is usual in Python.
+fn is_logger(line: &[u8], at: usize, end: usize) -> bool {
+    let Some(rest) = line[end..].strip_prefix(b" - ") else { return false };
+    is_level(&rest[..end_of_word(rest, 0)]) || line[..at].strip_suffix(b" - ").is_some_and(is_level)
 }
 
 /// Skips a level or a number that no space follows: `INFO[`, `INFO:` or `17,`.
@@ -203,12 +235,14 @@ const LEVELS: [&str; 29] = [
     "erro",
     "fata",
 ];
-const INTRODUCTIONS: [&str; 26] = [
+const INTRODUCTIONS: [&str; 29] = [
     "after",
     "at",
     "before",
     "between",
+    "built",
     "by",
+    "compiled",
     "created",
     "deadline",
     "due",
@@ -224,6 +258,7 @@ const INTRODUCTIONS: [&str; 26] = [
     "next",
     "of",
     "on",
+    "released",
     "scheduled",
     "since",
     "to",

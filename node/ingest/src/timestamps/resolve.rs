@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::layout::{Date, Day, Reading};
 use super::zones::Zone;
-use super::{DateOrder, Doubt, Finding, FoundTimestamp, Layout, TimestampFormat, TimestampReader};
+use super::{DateOrder, Doubt, Finding, FoundTimestamp, Layout, Lead, TimestampFormat, TimestampReader};
 
 /// One meaning of a timestamp.
 #[derive(Clone, Copy)]
@@ -27,9 +27,10 @@ impl TimestampReader {
         match meaning {
             // A plain number that stands for a time in the future is probably not a timestamp.
             Some(meaning) if reading.layout == Layout::Epoch && self.is_future(meaning.nanos) => Finding::default(),
-            Some(Meaning { nanos, is_local, doubt, .. }) => {
-                Finding { found: Some(FoundTimestamp { nanos, layout: reading.layout, is_local }), doubt }
-            }
+            Some(Meaning { nanos, is_local, doubt, .. }) => Finding {
+                found: Some(FoundTimestamp { nanos, layout: reading.layout, is_local, lead: Lead::Nothing }),
+                doubt,
+            },
             None => Finding::missing(Doubt::Unrecognised),
         }
     }

@@ -2,6 +2,7 @@
 
 mod doubts;
 mod formats;
+mod neighbours;
 
 use super::*;
 
@@ -90,6 +91,8 @@ fn dates_within_a_message_are_not_the_time_of_the_line() {
         "    Not Before: Dec 17 11:51:57 2026 GMT",
         "2026-12-17 report",
         "Expires: 2026-12-01 11:51:57",
+        "Built: 2024-01-01T09:00:00Z",
+        r#"info: received {"time":"2024-01-01T09:00:00Z"}"#,
         "WARN until 2026-12-01 11:51:57",
         "The job has not run since [Tue Dec 01 11:51:57 2026]",
         "1234567890abcdef is a hash",
