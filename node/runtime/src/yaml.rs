@@ -166,13 +166,7 @@ pub fn offset_of(text: &str, line: usize, column: usize) -> usize {
 
 /// Adds a cause that an editor may not show, if the line of an error or a neighbour has one.
 pub fn explain(source: &str, error: &mut Mistake) {
-    let cause = |(text, line): (&str, usize)| match text {
-        _ if text.contains('\u{a0}') => Some(format!("; line {line} has a non-breaking space")),
-        _ if text.trim_start_matches(' ').starts_with('\t') => Some(format!("; line {line} is indented with a tab")),
-        _ if text.starts_with("```") => Some(format!("; line {line} is a fence of Markdown")),
-        _ => None,
-    };
-    error.message.extend(source.split('\n').zip(1..).skip(error.line.saturating_sub(2)).take(3).find_map(cause));
+    error.message.extend(logmesh_ingest::text::cause_near(source, error.line));
 }
 
 struct Loader<'t> {

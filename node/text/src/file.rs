@@ -31,6 +31,22 @@ pub fn read_line(source: impl BufRead) -> io::Result<String> {
     Ok(decode(&bytes))
 }
 
+/// Returns a likely cause of a syntax error in a line of YAML or TOML, to append to its message.
+pub fn cause_near(source: &str, line: usize) -> Option<String> {
+    let cause = |(text, line): (&str, usize)| match text {
+        _ if text.contains('\u{a0}') => Some(format!("; line {line} has a non-breaking space")),
+        _ if text.trim_start_matches(' ').starts_with('\t') => Some(format!("; line {line} is indented with a tab")),
+        _ if text.starts_with("```") => Some(format!("; line {line} is a fence of Markdown")),
+        _ if text.trim_start().starts_with("//") => {
+            Some(format!("; line {line} is a comment with //, which this format lacks"))
+        }
+        _ => None,
+    };
+    let lines = || source.split('\n').zip(1..);
+    // A first line that does not belong to the file can cause an error much later.
+    lines().skip(line.saturating_sub(2)).take(3).chain(lines().take(1)).find_map(cause)
+}
+
 /// Maximum size of a file. The bundle of all public authorities has about 200 KiB, and parsing settings takes up to a hundred
 /// times their size.
 pub const FILE_BYTES_MAX: u64 = 4 << 20;

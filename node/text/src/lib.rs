@@ -13,7 +13,7 @@ use std::borrow::Cow;
 pub use encoding_rs::Encoding;
 
 pub use self::encoding::{describe_misencoded, guess, is_text, parse_encoding, unfinished_bytes, utf16_of};
-pub use self::file::{FILE_BYTES_MAX, read_all, read_file, read_line};
+pub use self::file::{FILE_BYTES_MAX, cause_near, read_all, read_file, read_line};
 pub use self::split::{Line, Lines, Splitter};
 
 /// Decodes a whole file, such as a configuration. Removes its byte order mark, and those of files that were appended to it. In

@@ -2,7 +2,10 @@
 //!
 //! Brackets and commas between objects are skipped without counting them, so reading can continue after any object.
 
+use std::io::{self, Read};
+
 use serde::de::IgnoredAny;
+use serde_json::Deserializer;
 
 /// The next part of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,8 +53,16 @@ pub(super) fn next(bytes: &[u8], is_all: bool) -> Next {
 }
 
 fn object(bytes: &[u8], start: usize, is_all: bool) -> Next {
-    let mut values = serde_json::Deserializer::from_slice(&bytes[start..]).into_iter::<IgnoredAny>();
-    match values.next() {
+    let mut values = Deserializer::from_slice(&bytes[start..]).into_iter::<IgnoredAny>();
+    let (mut value, mut end) = (values.next(), start + values.byte_offset());
+    if matches!(&value, Some(Err(error)) if !error.is_eof()) {
+        let mut lenient = Lenient { rest: &bytes[start..], digits: 0 };
+        let mut values = Deserializer::from_reader(&mut lenient).into_iter::<IgnoredAny>();
+        (value, end) = (values.next(), start + values.byte_offset());
+        // The parser calls a number invalid if the bytes end within it.
+        value.take_if(|_| lenient.rest.is_empty() && matches!(bytes.last(), Some(b'-' | b'+' | b'.' | b'e' | b'E')));
+    }
+    match value {
         Some(Ok(_)) => {}
         Some(Err(error)) if !error.is_eof() => {
             let lines = bytes[start..].split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
@@ -61,7 +72,6 @@ fn object(bytes: &[u8], start: usize, is_all: bool) -> Next {
         }
         _ => return if is_all { Next::Text(bytes.len()) } else { Next::Unfinished },
     }
-    let end = start + values.byte_offset();
     let length = end + bytes[end..].iter().take_while(|byte| b" \t,]".contains(byte)).count();
     match bytes.get(length) {
         None if !is_all && bytes[end..].trim_ascii().is_empty() => Next::Unfinished,
@@ -70,11 +80,36 @@ fn object(bytes: &[u8], start: usize, is_all: bool) -> Next {
     }
 }
 
+/// Presents Python's `NaN` and `Infinity` as digits, and a trailing comma as a space, so that a parser finds the end of their
+/// object. Strings stay valid, so they need no exception.
+struct Lenient<'a> {
+    rest: &'a [u8],
+    /// Number of bytes of a constant that are still to come.
+    digits: usize,
+}
+
+impl Read for Lenient<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let (Some(out), [byte, rest @ ..]) = (buffer.first_mut(), self.rest) else { return Ok(0) };
+        if self.digits == 0 {
+            let constant = CONSTANTS.iter().find(|word| self.rest.starts_with(word) || word.starts_with(self.rest));
+            self.digits = constant.map_or(0, |word| word.len());
+        }
+        *out = match byte {
+            _ if self.digits > 0 => b'1',
+            b',' if matches!(rest.trim_ascii_start(), [b'}' | b']', ..]) => b' ',
+            _ => *byte,
+        };
+        (self.rest, self.digits) = (rest, self.digits.saturating_sub(1));
+        Ok(1)
+    }
+}
+
 fn after_last_line(bytes: &[u8]) -> usize {
     memchr::memrchr2(b'\n', b'\r', bytes).map_or(0, |at| at + 1)
 }
 
-/// Returns valid JSON without the white space between its values.
+/// Returns JSON without the white space between its values.
 pub(super) fn compact(json: &str) -> String {
     let (mut is_in_string, mut is_escaped) = (false, false);
     let is_kept = |character: &char| {
@@ -85,5 +120,6 @@ pub(super) fn compact(json: &str) -> String {
     json.chars().filter(is_kept).collect()
 }
 
+const CONSTANTS: [&[u8]; 2] = [b"NaN", b"Infinity"];
 /// The beginnings of lines that people put above an export.
 const COMMENTS: [&[u8]; 3] = [b"//", b"#", b"```"];

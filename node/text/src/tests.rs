@@ -81,6 +81,14 @@ fn each_object_of_an_export_is_a_line() {
 }
 
 #[test]
+fn the_constants_of_python_and_trailing_commas_do_not_divide_an_object() {
+    for value in ["NaN", "Infinity", "-Infinity", "-1.5e+3", r#"[NaN,"NaN,}",]"#, "1,"] {
+        let export = format!("[\n {{\n  \"a\": 1\n }},\n {{\n  \"a\": {value}\n }},\n {{\n  \"a\": 3\n }}\n]");
+        check_variants(&export, &[r#"{"a":1}"#, &format!(r#"{{"a":{value}}}"#), r#"{"a":3}"#]);
+    }
+}
+
+#[test]
 fn other_text_stays_as_it_is() {
     for lines in [
         &["[2026-12-25 10:00:00] a", "]"][..],

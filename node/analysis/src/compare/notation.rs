@@ -2,6 +2,9 @@
 
 /// Returns a number as programs write it, or `None` if the text is no number with this decimal sign, a point or a comma.
 pub fn plain_number(text: &str, sign: char) -> Option<String> {
+    if text.contains(|character| narrow(character) != character) {
+        return plain_number(&String::from_iter(text.chars().map(narrow)), sign);
+    }
     let other = if sign == '.' { ',' } else { '.' };
     let text = without_currency(text);
     let in_brackets = text.strip_prefix('(').and_then(|text| text.strip_suffix(')'));
@@ -27,6 +30,14 @@ pub fn plain_number(text: &str, sign: char) -> Option<String> {
     let (minus, point) = (if negative.is_some() { "-" } else { "" }, if fraction.is_some() { "." } else { "" });
     let plain = [minus, &groups.concat(), point, fraction.unwrap_or_default(), exponent].concat();
     plain.parse::<f64>().is_ok().then_some(plain)
+}
+
+/// Converts the full-width digits and signs of East Asian keyboards to ASCII.
+fn narrow(character: char) -> char {
+    match character {
+        '，'..='９' => char::from(b',' + (u32::from(character) - u32::from('，')) as u8),
+        _ => character,
+    }
 }
 
 /// Reads a number with a currency. In `$1,234`, the comma separates thousands.

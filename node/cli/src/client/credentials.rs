@@ -57,6 +57,9 @@ impl Credentials {
             None => self.token.clone().unwrap_or_default(),
         };
         if token.trim().is_empty() {
+            if let Some(path) = self.token_file.as_ref().filter(|_| !is_flag) {
+                crate::output::warn(&format!("{} is empty, so no token is sent", path.display()));
+            }
             return Ok(None);
         }
         let mut header = HeaderValue::try_from(format!("Bearer {}", token.trim()))

@@ -80,7 +80,10 @@ fn typed(node: &Node, shape: Shape) -> Result<Json, Mistake> {
 }
 
 fn parse<T: std::str::FromStr + Into<Json>>(node: &Node, why: &str) -> Result<Json, Mistake> {
-    node.text().and_then(|text| text.parse::<T>().ok()).map(Into::into).ok_or_else(|| node.error(why))
+    node.text()
+        .and_then(|text| text.to_ascii_lowercase().parse::<T>().ok())
+        .map(Into::into)
+        .ok_or_else(|| node.error(why))
 }
 
 /// Returns a dashboard as YAML, with the fields in the order of their types.

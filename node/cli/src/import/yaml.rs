@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use logmesh_runtime::yaml::{Node, Reader, Value, decode};
+use logmesh_runtime::yaml::{Node, Reader, Value, decode, explain};
 use yaml_rust2::Yaml;
 
 /// Returns the documents of a file. Every scalar is a string or null.
@@ -10,7 +10,11 @@ pub(super) fn load(bytes: &[u8]) -> Result<Vec<Yaml>, String> {
     let mut text = decode(bytes).map_err(|_| "is not text in UTF-8; save it with that encoding")?;
     let aliased_bytes_max = ALIASED_BYTES_MAX.min(ALIASED_BYTES_FREE + ALIASED_FACTOR * text.len());
     let documents = Reader::new(aliased_bytes_max).lenient().load(&mut text);
-    Ok(documents.map_err(|mistake| format!("is not valid YAML: {mistake}"))?.iter().map(expanded).collect())
+    let refusal = |mut mistake| {
+        explain(&text, &mut mistake);
+        format!("is not valid YAML: {mistake}")
+    };
+    Ok(documents.map_err(refusal)?.iter().map(expanded).collect())
 }
 
 /// Returns the items of a list. Any other value besides null counts as a list of one.

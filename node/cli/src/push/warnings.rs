@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use logmesh_analysis::compare::plain_number;
 use logmesh_ingest::table::{Row, UNFIT};
 use logmesh_ingest::text::{Encoding, describe_misencoded, without_colours};
 use logmesh_ingest::timestamps::Doubt;
@@ -14,6 +15,7 @@ use super::super::pieces::Piece;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Warning {
     cause: String,
+    /// Empty if no flag helps.
     flag: &'static str,
     lines: u64,
     /// The first source with such a line.
@@ -43,7 +45,21 @@ pub(super) fn of(
     let of_encoding = || warning(describe_misencoded(encoding), "--encoding", piece.misencoded, None);
     let unfit = || (0..rows.len()).filter(|at| rows[*at].is_unfit);
     let of_header = unfit().next().map(|at| warning(UNFIT.to_owned(), "--header", unfit().count() as u64, example(at)));
-    doubts.iter().map(of_time).chain((piece.misencoded > 0).then(of_encoding)).chain(of_header).collect()
+    let is_local_number = |cell: &str| {
+        cell.ends_with(char::is_numeric)
+            && (cell.contains(',') || !cell.is_ascii())
+            && [',', '.'].into_iter().any(|sign| plain_number(cell, sign).is_some())
+    };
+    let mut local = (0..rows.len()).filter(|at| rows[*at].fields.iter().any(|(_, cell)| is_local_number(cell)));
+    let of_numbers =
+        local.next().map(|at| warning(LOCAL_NUMBERS.to_owned(), "", 1 + local.count() as u64, example(at)));
+    doubts
+        .iter()
+        .map(of_time)
+        .chain((piece.misencoded > 0).then(of_encoding))
+        .chain(of_header)
+        .chain(of_numbers)
+        .collect()
 }
 
 impl Warning {
@@ -54,11 +70,14 @@ impl Warning {
             return None;
         }
         let example = self.example.as_ref().map_or_else(String::new, |line| format!(", as in `{line}`"));
-        let text = format!("{}: {}{example}; name the right one with {}", self.file, self.cause, self.flag);
+        let advice = if self.flag.is_empty() { "" } else { "; name the right one with " };
+        let text = format!("{}: {}{example}{advice}{}", self.file, self.cause, self.flag);
         all.push(self);
         Some(text)
     }
 }
 
+const LOCAL_NUMBERS: &str =
+    "comparisons and charts need numbers like 1234.5, and skip those with a comma or another notation";
 /// Maximum characters of a line that a warning quotes.
 const EXAMPLE_CHARACTERS_MAX: usize = 60;

@@ -198,7 +198,13 @@ pub fn read_bytes(path: &Path) -> std::io::Result<Vec<u8>> {
 }
 
 fn read_file(path: &Path, text: &str) -> Result<Vec<(&'static Setting, String)>, ConfigError> {
-    let syntax = |error: toml::de::Error| ConfigError::Syntax { path: path.to_owned(), why: error.to_string() };
+    let syntax = |error: toml::de::Error| {
+        let line =
+            text.bytes().take(error.span().map_or(0, |span| span.start)).filter(|byte| *byte == b'\n').count() + 1;
+        // TOML allows tabs.
+        let cause = text::cause_near(&text.replace('\t', " "), line).unwrap_or_default();
+        ConfigError::Syntax { path: path.to_owned(), why: error.to_string().trim_end().to_owned() + &cause }
+    };
     let table: toml::Table = text.parse().map_err(syntax)?;
     let mut values = Vec::new();
     for (section, content) in table {

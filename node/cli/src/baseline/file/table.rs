@@ -21,7 +21,18 @@ impl Table {
         loop {
             reader.get_mut().set_limit(ROW_BYTES_MAX);
             let line = row.line;
-            if !row.read(&mut reader)? || row.cells.as_slice().ends_with(&end) || reader.get_ref().limit() == 0 {
+            let is_read = row.read(&mut reader);
+            if reader.get_ref().limit() == 0 {
+                // Only a quoted cell has line feeds.
+                let has_lines = row.cells.as_slice().contains('\n');
+                let advice =
+                    if has_lines { "a quote in it may never be closed" } else { "leave out its large columns" };
+                let limit = ROW_BYTES_MAX >> 20;
+                return Err(io::Error::other(format!(
+                    "the row after line {line} exceeds the limit of {limit} MiB for a row; {advice}"
+                )));
+            }
+            if !is_read? || row.cells.as_slice().ends_with(&end) {
                 return Err(io::Error::other(format!("a quote after line {line} is never closed")));
             }
             if row.cells.as_slice() == END {

@@ -40,6 +40,7 @@ const PLAIN: &str = "{a:1.5,b:ü}{a:2,b:y}{a:3,b:y}";
 #[test]
 fn separators_encodings_and_line_ends_do_not_matter() {
     let file = "a,b\n1.5,ü\n2,y\n3,y\n";
+    check(file.replace("1.5", "１．５"), "", PLAIN, "");
     for separator in [",", ";", "\t", "|", " ", ", "] {
         for end in ["\n", "\r\n", "\r", "\r\r\n", "\n  \n"] {
             check(file.replace(',', separator).replace('\n', end), "", PLAIN, "");
@@ -126,6 +127,7 @@ fn the_header_is_found_and_only_values_follow_it() {
     refuse(format!("a,a\n{rows}"), "two columns have the name \"a\"");
     refuse(format!("a,b\r\n{rows}\r\n4,y,z"), "line 6 has 3 values, and the header 2");
     refuse(format!("a,b\n{rows}4,\"y\n5,y"), "a quote after line 4 is never closed");
+    refuse(format!("a,b\n{rows}4,{}\n5,y", "y".repeat(17 << 20)), "limit of 16 MiB for a row; leave out");
     refuse("", "no line that names the columns");
 }
 
