@@ -4,6 +4,7 @@
 mod globs;
 mod loki;
 mod notes;
+mod others;
 mod pipeline;
 mod print;
 mod relabel;
@@ -50,7 +51,8 @@ impl Import {
         let file = path.display();
         let unreadable = |source| Failure::File { what: format!("cannot read {file}"), source };
         let bytes = logmesh_runtime::config::read_bytes(&path).map_err(unreadable)?;
-        let translation = Translation::of(&bytes).map_err(|why| Failure::Usage(format!("{file} {why}")))?;
+        let refused = |why| Failure::Usage(format!("{file} {}", others::refusal(&bytes).unwrap_or(why)));
+        let translation = Translation::of(&bytes).map_err(refused)?;
         stdout().write_all(print::to_toml(&translation.settings, &translation.notes).as_bytes())?;
         translation.notes.warnings.iter().for_each(|warning| warn(&printable(warning)));
         let invalid = |error| Failure::NotDone(format!("correct the result by hand: {error}"));

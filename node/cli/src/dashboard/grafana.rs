@@ -32,6 +32,9 @@ pub(super) fn translate(
         let title = format!("{:?}", text(&original["title"]));
         if original["type"] == "row" {
             panels.push(panel::heading(original, &variables));
+            let repeat = Some(text(&original["repeat"])).filter(|name| !name.is_empty());
+            report
+                .extend(repeat.map(|name| format!("  changed row {title}: shown once, not for each value of ${name}")));
         } else if targets.loki.is_empty() {
             others.entry(targets.why_none(original)).or_default().push(title);
         } else {
@@ -164,7 +167,7 @@ fn number(value: &Value) -> Option<u32> {
 }
 
 fn flag(value: &Value) -> bool {
-    *value == true || *value == "true"
+    *value == true || text(value).eq_ignore_ascii_case("true")
 }
 
 fn list(value: &Value) -> std::slice::Iter<'_, Value> {

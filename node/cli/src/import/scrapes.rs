@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logmesh_collect::{JobSettings, Settings, SourceKind};
+use logmesh_collect::{Format, JobSettings, Settings, SourceKind};
 use logmesh_template::regexes::{RegexError, anchored};
 use yaml_rust2::Yaml;
 
@@ -55,8 +55,27 @@ pub(super) fn translate(all: &Yaml, settings: &mut Settings, notes: &mut Notes) 
         notes.job = Some(name.to_owned());
         Scrape { all, scrape, name, settings, notes }.add();
     }
+    note_hidden_sources(settings, notes);
     notes.job = None;
     name_jobs(settings);
+}
+
+/// Names the jobs that take the files of containers from their built-in source. Promtail reads these lines twice.
+fn note_hidden_sources(settings: &Settings, notes: &mut Notes) {
+    for (kind, files) in CONTAINER_FILES.iter().filter(|(kind, _)| settings.sources.contains(kind)) {
+        for job in settings.jobs.iter().filter(|job| !job.exclude.iter().any(|glob| covers(glob, files))) {
+            let Some(path) = job.paths.iter().find(|path| covers(path, files) || covers(files, path)) else { continue };
+            let raw =
+                if job.format == Format::Plain { ", keep their wrapper and lack the label container" } else { "" };
+            let how = format!(
+                "only this job reads these logs of containers, so they skip the rules and stages of {}_sd_configs{raw}; \
+                 remove the job, or exclude {files} from it",
+                kind.name()
+            );
+            notes.job = Some(job.name.clone());
+            notes.changed(path, &how);
+        }
+    }
 }
 
 /// One job of Promtail.
@@ -223,6 +242,12 @@ fn name_jobs(settings: &mut Settings) {
     }
 }
 
+/// The files of the built-in sources, and the links to them.
+const CONTAINER_FILES: [(SourceKind, &str); 3] = [
+    (SourceKind::Docker, "/var/lib/docker/containers/*/*-json.log"),
+    (SourceKind::Kubernetes, "/var/log/pods/*/*/*.log"),
+    (SourceKind::Kubernetes, "/var/log/containers/*.log"),
+];
 /// Maximum jobs of a file, and maximum globs after their braces are expanded.
 const GLOBS_MAX: usize = 4000;
 /// Maximum cost of the stages of all targets: about the bytes that they take when they are compiled.

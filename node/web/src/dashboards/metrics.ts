@@ -12,7 +12,7 @@ import { linesOf, ranksLowestFirst, read, scaleOfQuery } from "../typed";
 import { BYTES, NUMBER, type Scale, SECONDS } from "../units";
 import { type Answer, type Asking, searchFor, type Values } from "./answers";
 import type { Content } from "./api";
-import { queryWith } from "./variables";
+import { queryWith, titleWith } from "./variables";
 
 /** Most series of a chart or a number, and most rows of a top list or a table. */
 const SHOWN_MAX = { series: 20, rows: 200 };
@@ -65,7 +65,7 @@ export async function askMetrics(asking: Asking): Promise<Answer> {
   const results: Result[] = [];
   for (const { query, legend } of [content, ...(content.more ?? [])])
     results.push({
-      legend,
+      legend: legend && titleWith(legend, frame.choices),
       ...(await (reduce ? askPoints(query!, step, reduce === "sum", asking) : askLast(query!, asking))),
     });
   const isLowestFirst = ranksLowestFirst(content.query!);

@@ -64,7 +64,7 @@ function Answered({ content, frame, shared, isPreview, grip, menu }: PanelProps)
     <>
       <header>
         {grip}
-        <h2 title={visible(content.description ?? title)}>
+        <h2 title={content.description ? visible(titleWith(content.description, frame.choices)) : title}>
           {search && !isPreview ? <Link to={search}>{title}</Link> : title}
         </h2>
         <span class="remark">{answer?.note}</span>

@@ -80,6 +80,20 @@ fn a_dashboard_is_found_in_each_form() {
     assert!(import(&client, &template).1.contains("undefined variable APP"));
     let report = with_file(&client, "dashboard import --dry-run --set APP=shop", template).unwrap();
     assert!(report.contains("{a=\"shop\"}") && !report.contains("undefined"), "{report}");
+    let chained = json!({ "title": "T", "templating": { "list": [
+        { "type": "constant", "name": "env", "query": "prod" },
+        { "type": "query", "name": "ns", "query": "label_values(namespace)" },
+        { "type": "query", "name": "pod", "query": "label_values({namespace=\"$ns\"}, pod)", "includeAll": true },
+    ] }, "panels": [
+        { "type": "row", "title": "R", "repeat": "pod" },
+        { "title": "Last $__range", "targets": [{ "expr": "rate({pod=~\"$pod\"} [1m])", "legendFormat": "[[ns]] in $env" }] },
+    ] });
+    let (dashboard, report) = import(&client, &chained.to_string());
+    assert_eq!(dashboard["panels"][1]["legend"], "${ns} in prod");
+    for note in ["not only those in {namespace=\"$ns\"}", "ns: it begins with All", "changed row", "variables by name"]
+    {
+        assert!(report.contains(note), "{note}: {report}");
+    }
     let large = json!({ "title": "Large", "panels": vec![&panel; 101] }).to_string();
     assert!(with_file(&client, "dashboard import", large).unwrap().contains("Large (2): created"));
     for (file, expected) in [

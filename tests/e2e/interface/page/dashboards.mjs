@@ -254,7 +254,7 @@ async function plainLogql(page, access) {
         kind: "chart",
         query: `sum by (host) (rate(${lines} [5m]))`,
         legend: "at {{host}}",
-        more: [{ query: "vector(0)", legend: "zero" }],
+        more: [{ query: "vector(0)", legend: "zero in $window" }],
       },
       { title: "Typo", kind: "top", query: NGINX, by: ["stauts"] },
     ],
@@ -272,7 +272,7 @@ async function plainLogql(page, access) {
   ]);
   const carts = access.filter(({ labels, line }) => labels.host === "edge-1" && line.includes(text)).length;
   for (const title of ["Once", "Summed"]) await number(page, title, carts);
-  await shows(tile(page, "Rates").locator(".legend bdi"), ["at edge-1", "zero"]);
+  await shows(tile(page, "Rates").locator(".legend bdi"), ["at edge-1", "zero in 1h"]);
   await tile(page, "Typo")
     .getByText(/has the field stauts/)
     .waitFor();

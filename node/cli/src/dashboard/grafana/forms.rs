@@ -87,6 +87,7 @@ fn from_layout(layout: &Value, elements: &Value) -> Value {
         let fields = json!({
             "id": panel["id"], "title": panel["title"], "description": panel["description"], "type": type_of(look),
             "libraryPanel": panel["libraryPanel"], "timeFrom": data["queryOptions"]["timeFrom"], "repeat": item["repeat"]["value"],
+            "timeShift": data["queryOptions"]["timeShift"],
             "gridPos": { "x": item["x"], "y": item["y"], "w": item["width"], "h": item["height"] },
             "targets": Value::from_iter(list(&data["queries"]).map(target)),
             "transformations": Value::from_iter(list(&data["transformations"]).map(transformation)),

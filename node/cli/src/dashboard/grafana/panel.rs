@@ -47,7 +47,10 @@ pub(super) fn translate(
     }
     let transformations = transformations.lost();
     let has = |field: &str| !text(&original[field]).is_empty();
+    let texts = [&panel.title, &panel.legend].into_iter().chain(panel.more.iter().map(|more| &more.legend));
+    let has_built_in = texts.map(|text| text.replace("${", "$")).any(|text| text.contains("$__"));
     let losses = [
+        (has_built_in, "its title or legend shows Grafana's own variables by name".to_owned()),
         (!targets.others.is_empty(), format!("without its queries for {}", targets.other_names())),
         (!transformations.is_empty(), format!("without the transformations {transformations}")),
         (has("timeFrom") || has("timeShift"), "without its own time range".to_owned()),
@@ -64,7 +67,7 @@ fn frame_of(original: &Value, variables: &Variables) -> Panel {
     let w = w.unwrap_or(COLUMNS / 2).clamp(1, COLUMNS);
     Panel {
         title: variables.in_title(&text(&original["title"])).chars().take(TITLE_CHARACTERS_MAX).collect(),
-        description: text(&original["description"]),
+        description: variables.in_title(&text(&original["description"])),
         x: number(&grid["x"]).map(|x| x.min(COLUMNS - w)),
         w: Some(w),
         h: Some(number(&grid["h"]).unwrap_or(8).clamp(1, HEIGHT_MAX)),
@@ -87,7 +90,7 @@ fn queries_of<'t>(
         }
         let is_log = alone.kind == Kind::Lines;
         let legend = text(&target["legendFormat"]).replace("{{ ", "{{").replace(" }}", "}}");
-        let legend = if is_log || legend == "__auto" { String::new() } else { legend };
+        let legend = if is_log || legend == "__auto" { String::new() } else { variables.in_title(&legend) };
         if first.get_or_insert((target, is_log)).1 != is_log {
             mistakes.push("a panel has either log queries or metric queries".to_owned());
         } else if queries.len() > MORE_MAX {

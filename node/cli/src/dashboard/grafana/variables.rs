@@ -80,6 +80,7 @@ impl Variables {
                 }
             }
         }
+        variables.mark_indirect_uses();
         for (name, _) in usages.iter().filter(|(_, usage)| usage.is_compared) {
             if variables.find(name).is_none() {
                 let why = format!("queries search for the text ${name}; give it a value with --set {name}=TEXT");
@@ -91,6 +92,15 @@ impl Variables {
             .iter()
             .find(|(name, _)| !usages.contains_key(name) && declared.iter().all(|it| it["name"] != **name));
         unknown.map_or(Ok(variables), |(name, _)| Err(format!("--set: the dashboard has no variable {name:?}")))
+    }
+
+    /// Marks the variables in the selector of a used variable as used.
+    fn mark_indirect_uses(&mut self) {
+        let mut names = BTreeSet::new();
+        for entry in self.all.iter_mut().rev() {
+            entry.is_used |= names.contains(&entry.name);
+            names.extend(entry.kept.iter().filter(|_| entry.is_used).flat_map(|variable| names_in(&variable.query)));
+        }
     }
 
     fn read(&mut self, original: &Value, sources: &Sources, usage: Option<&Usage>) -> Entry {
@@ -119,6 +129,7 @@ impl Variables {
                     .extend(variable.values.first().filter(|_| variable.default.is_empty() && !is_all).cloned());
             }
         }
+        entry.notes.extend(about_all(original, &variable, is_all));
         if entry.present.is_empty() {
             entry.present = present_of(&variable, is_all);
         }
@@ -205,7 +216,7 @@ impl Variables {
         })
     }
 
-    /// Returns a title, with the present values of the variables that no query has.
+    /// Returns a title, a description or a legend, with the present values of the variables that no query has.
     pub(super) fn in_title(&self, title: &str) -> String {
         let present =
             |name: &str| self.find(name).filter(|it| it.kept.is_none() || !it.is_used).map(|it| it.present.clone());
@@ -254,6 +265,27 @@ impl Variables {
     fn find(&self, name: &str) -> Option<&Entry> {
         self.all.iter().find(|entry| entry.name == name)
     }
+}
+
+/// Says how the choice of all values of a label differs. In Grafana, it stands only for the offered values.
+fn about_all(original: &Value, variable: &Variable, is_all: bool) -> Option<String> {
+    let Variable { label, query, all, default, .. } = variable;
+    if label.is_empty() {
+        return None;
+    }
+    if !is_all && !flag(&original["includeAll"]) {
+        return default.is_empty().then(|| "it begins with All, not with its first value".to_owned());
+    }
+    let offered = match &*text(&original["regex"]) {
+        _ if !all.is_empty() => return None,
+        "" if query.is_empty() => return None,
+        "" => format!("in {query}"),
+        regex if query.is_empty() => format!("that match {regex}"),
+        regex => format!("in {query} that match {regex}"),
+    };
+    Some(format!(
+        "All matches every value of {label}, not only those {offered}, so a panel without this condition counts more"
+    ))
 }
 
 /// Rewrites `[[name]]` and `${name:format}` as `${name}`. The place of a variable decides about its format here.

@@ -2,7 +2,7 @@
 
 use super::super::host::Host;
 use super::{collect, job};
-use crate::harness::{Weight, run_logmesh};
+use crate::harness::{Mesh, Weight, run_logmesh};
 
 #[test]
 fn a_stage_that_is_not_translated_is_named_and_harms_no_record() {
@@ -32,6 +32,41 @@ fn all_other_differences_are_named() {
     assert_eq!((warnings.lines().count(), settings.matches("# Warning").count()), (NAMED.len(), NAMED.len()));
     for part in ["does not need: clients.url, server.", "tenant = \"shop\"", "sites = \"a,b\"", "name = \"a-2-2\""] {
         assert!(settings.contains(part), "{part}: {settings}");
+    }
+}
+
+#[test]
+fn the_configuration_of_another_shipper_is_named() {
+    let _turn = Weight::Light.turn();
+    for (file, name) in [
+        ("config.alloy", "Alloy"),
+        ("vector.yaml", "Vector"),
+        ("fluent-bit.yaml", "Fluent Bit"),
+        ("opentelemetry-collector.yaml", "the OpenTelemetry Collector"),
+    ] {
+        let (status, _, said) =
+            run_logmesh(&["import", &format!("{}/../deploy/examples/{file}", env!("CARGO_MANIFEST_DIR"))]);
+        assert!(!status.success() && said.contains(&format!("To send from {name}, ")), "{said}");
+    }
+}
+
+#[test]
+fn a_pasted_or_empty_file_is_read_or_its_fault_is_named() {
+    let _turn = Weight::Light.turn();
+    let (host, mesh) = (Host::new(), Mesh::start(1, &[]));
+    let labels = format!("labels --node {} --token-file", mesh.client(0).url(""));
+    for (command, text, cause) in [
+        ("import", "scrape_configs:\n  - job_name:\u{a0}a\n    journal: {}", "line 2 has a non-breaking space"),
+        ("config --config", "[node]\nzone =\u{a0}\"a\"", "line 2 has a non-breaking space"),
+        ("config --config", "```toml\n[node]\n```", "fence of Markdown"),
+        ("dashboard import --dry-run", "// mine\n{\n  \"panels\": []\n}", "line 1 is a comment"),
+        ("dashboard apply --dry-run", "name: A\nshared: True", ""),
+        (&labels, "", "is empty"),
+    ] {
+        let path = host.path("file");
+        std::fs::write(&path, text).expect("the directory is ours");
+        let (status, _, said) = run_logmesh(&Vec::from_iter(command.split(' ').chain([&*path])));
+        assert!(said.contains(cause) && (status.success() || !cause.is_empty()), "{command}: {said}");
     }
 }
 
@@ -101,6 +136,7 @@ scrape_configs:
       - labels: { __path__: "/c/[a.log" }
       - targets: [/d.log]
   - { job_name: a-2, static_configs: [labels: { __path__: /e.log }], decompression: { enabled: true, format: bz2 } }
+  - { job_name: raw, static_configs: [labels: { __path__: /var/lib/docker/containers/*/*log }] }
   - { job_name: empty }
   - { job_name: files, file_sd_configs: [files: [targets.yaml]] }
   - { job_name: ssh, journal: { matches: _COMM=sshd }, pipeline_stages: [drop: { expression: closed }] }
@@ -135,5 +171,6 @@ const NAMED: &[&str] = &[
     "docker_sd_configs.filters",
     "the relabel rule for the label tier",
     "the relabel rule keep [tier]",
+    "docker_sd_configs, keep their wrapper and lack the label container",
     "the variables ${HOSTNAME};",
 ];
