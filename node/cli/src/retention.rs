@@ -70,7 +70,7 @@ struct Streams {
     /// The tenant [default with --selector: default]
     #[arg(long, value_name = "NAME", required_unless_present = "selector")]
     tenant: Option<String>,
-    /// Only the streams that match, such as '{level="debug"}'
+    /// Only the streams that match, such as '{job="varlogs"}'
     #[arg(long)]
     selector: Option<String>,
     #[command(flatten)]
@@ -221,7 +221,7 @@ const NOTHING_WAITS: &str = "no class waits on this node. To keep less, first ru
     `logmesh retention set`. If another node waits, name the class";
 const EXAMPLES: &str = "Examples:
   logmesh retention set debug --keep 3d --budget 20GiB
-  logmesh retention assign debug --tenant shop --selector '{level=\"debug\"}'
+  logmesh retention assign debug --selector '{job=\"varlogs\"}'
   logmesh retention apply debug
   logmesh retention set audit --keep 7d --archive 5y
   logmesh retention list";

@@ -42,6 +42,15 @@ fn a_preview_says_why_a_rule_matches_nothing_and_its_advice_works() {
         assert!(said.contains("The rule matches nothing: ") && said.contains(reason), "{said}");
         assert!(said.contains(advice) && said.contains("Write ") != advice.is_empty(), "{said}");
     }
+    node.client().run(&["retention", "set", "short", "--keep", "3d"]);
+    for (selector, reason) in [
+        (r#"{level="debug"}"#, "labels_from = { level"),
+        (r#"{app="pai"}"#, "has the values api"),
+        (r#"{app="api"}"#, ""),
+    ] {
+        let said = node.client().run(&["retention", "assign", "short", "--dry-run", "--selector", selector]);
+        assert!(said.contains(reason) && said.contains("matches nothing") != reason.is_empty(), "{said}");
+    }
     let said = node.client().run(&["rules", "add", "debug", "--drop", "--level", "debug,trace"]);
     assert!(said.contains("2 of 4 records") && !said.contains("matches nothing"), "{said}");
     node.client().run(&["rules", "add", "unseen", "--drop", "--words", "service:later route:/healthz"]);

@@ -3,6 +3,7 @@
 mod limit;
 mod retention;
 mod rule;
+mod selector;
 
 use logmesh_api::changes::Effect;
 
@@ -34,7 +35,13 @@ pub(super) async fn of(services: &Services, change: &Change, depth: Depth) -> Re
         Subject::Limit { limit, tenant } => limit::harm(services, change, *limit, tenant.as_deref()),
         Subject::Class { name } => retention::harm_of_class(services, name, before, after).await?,
         Subject::Confirmation { class } => retention::harm_of_confirmation(services, class).await?,
-        Subject::Assignment { tenant, .. } => retention::harm_of_assignment(services, change, tenant)?,
+        Subject::Assignment { tenant, selector } => {
+            let mut harm = retention::harm_of_assignment(services, change, tenant)?;
+            if let (Some(selector), Some(_)) = (selector, after) {
+                harm.notes.splice(..0, selector::explain(services, tenant, selector).await);
+            }
+            harm
+        }
         Subject::Baseline { .. } => Harm::default(),
         Subject::Setting { name } => retention::harm_of_setting(services, name, after.unwrap_or_default()).await?,
     };

@@ -11,6 +11,7 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::TimeRange;
 use logmesh_query::{QueryError, Scope, StreamSet, WordSearch};
 
+use super::super::selector::{NOT_TOGETHER, of_matcher};
 use crate::services::Services;
 
 /// The reason why a rule matches nothing.
@@ -74,17 +75,6 @@ fn of_selector(definition: &Definition, selector: &StreamMatcher, streams: &BTre
     Some(Why { reason, others: Vec::from_iter(other) })
 }
 
-fn of_matcher(matcher: &Matcher, streams: &BTreeSet<Labels>) -> String {
-    let values = BTreeSet::from_iter(streams.iter().filter_map(|labels| labels.value(&matcher.name)));
-    if values.is_empty() {
-        let name = &matcher.name;
-        return format!("no stream has the label {name}, and a selector sees neither metadata nor the fields of lines");
-    }
-    let shown = Vec::from_iter(values.iter().take(VALUES_MAX).map(|value| format!("{value:.VALUE_CHARS_MAX$}")));
-    let more = if values.len() > VALUES_MAX { " and others" } else { "" };
-    format!("no stream has {matcher}; this label has the values {}{more}", shown.join(", "))
-}
-
 /// Explains a rule whose selector matches streams.
 fn of_lines(definition: &Definition) -> Why {
     let reason = match (&definition.filter, &definition.regex) {
@@ -137,12 +127,7 @@ fn with_words(definition: Definition, terms: String) -> Definition {
     }
 }
 
-const NOT_TOGETHER: &str = "no stream has all labels of the selector together";
 const ONLY_SEARCHED: &str = "a search finds lines with these words, but they are older than the examined ones, or it has \
     guessed another reading. A rule guesses nothing, so give it the stages that the search shows as its filter";
 /// The labels by which people mean the level.
 const LEVEL_NAMES: [&str; 6] = ["level", "detected_level", "severity", "lvl", "loglevel", "log_level"];
-/// Maximum values of a label that a reason lists.
-const VALUES_MAX: usize = 10;
-/// Maximum characters of such a value.
-const VALUE_CHARS_MAX: usize = 60;
