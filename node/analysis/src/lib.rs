@@ -5,6 +5,7 @@
 
 pub mod capture;
 pub mod compare;
+pub mod dialects;
 pub mod editing;
 pub mod grafana;
 pub mod miner;

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use logmesh_analysis::capture::Capture;
+use logmesh_analysis::dialects;
 use logmesh_analysis::needs::needs_label;
 use logmesh_analysis::words::{Clause, Node, Term, Test, Value, Words, with_parsers};
 use logmesh_api::words::Translation;
@@ -85,6 +86,7 @@ impl<'a> WordSearch<'a> {
             return Err(QueryError::invalid(format!("a search can ask for at most {FIELDS_MAX} further fields")));
         }
         let words = self.read(text).await?;
+        self.notes.extend(dialects::hint(text, &self.within));
         let query = self.query_with(&words, &self.fields)?;
         self.notes.extend(words.notes.iter().map(|note| (*note).to_owned()));
         if query.stages.iter().any(Stage::is_addition) {

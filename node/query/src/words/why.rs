@@ -62,10 +62,18 @@ impl WordSearch<'_> {
         let is_absent = !presence.is_empty() && !self.finds(&Words::of(presence)).await?;
         let is_number =
             |name: &str| Test::Field(name.to_owned(), Value::Compare(CompareOp::Greater, Quantity::Number(0.0)));
+        let has_comma = |name: &str| Test::Field(name.to_owned(), Value::Pattern(NUMBER_WITH_COMMA.to_owned()));
         Ok(match only_test(clause) {
             _ if clause.is_negative() => format!("{typed} removes every line"),
             Some(Test::Field(key, _)) if is_absent => format!("no line has the field {} of {typed}", label_of(key)),
             Some(Test::Key(keys, _)) if is_absent => format!("no line has the field {} of {typed}", keys.join(".")),
+            Some(Test::Field(key, Value::Compare(..))) if self.finds(&Words::of(vec![has_comma(key)])).await? => {
+                let name = label_of(key);
+                format!(
+                    "no line has {typed} (the field {name} has numbers with a comma, which are not compared; in LogQL, \
+                     convert a decimal comma first with | label_format {name}=`{{{{ replace \",\" \".\" .{name} }}}}`)"
+                )
+            }
             Some(Test::Field(name, Value::Compare(_, Quantity::Duration(_))))
                 if self.finds(&Words::of(vec![is_number(name)])).await? =>
             {
@@ -166,6 +174,7 @@ fn only_term(clause: &Clause) -> Option<&Term> {
     if let Node::Term(term) = &clause.node { Some(term) } else { None }
 }
 
+const NUMBER_WITH_COMMA: &str = "-?[0-9][0-9. ]*,[0-9].*";
 const SERVICE: &str = "service_name";
 /// Maximum labels in whose values a word is looked for. Each needs a query.
 const LABELS_MAX: usize = 24;

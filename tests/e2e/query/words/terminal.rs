@@ -9,6 +9,28 @@ use super::{ALL, filled, push_entries, push_recent};
 use crate::harness::{Mesh, Weight, binary, now_nanos};
 
 #[test]
+fn other_syntax_and_decimal_commas_get_advice_that_works() {
+    let _turn = Weight::Light.turn();
+    let (mesh, file) = (Mesh::start(1, &[]), tempfile::NamedTempFile::new().unwrap());
+    let run = |arguments: &[&str]| mesh.client(0).run_with_streams(arguments);
+    std::fs::write(&file, "status;took;message\n503;1,5;time-out\n200;0,2;fine\n").unwrap();
+    let said = run(&["push", file.path().to_str().unwrap()]).2;
+    assert!(said.contains("skip those with a comma"), "{said}");
+    let advice = |words: &str, mark: &str| {
+        let said = run(&["query", words]).2;
+        said.lines().find_map(|line| line.split_once(mark)).expect(&said).1.to_owned()
+    };
+    let converted =
+        format!("{ALL} {} | took > 1 | __error__=``", advice("took:>1", "first with ").trim_end_matches(')'));
+    for query in [converted, advice("/time.?out/", ", write "), advice("status:/5../", ", write ")] {
+        assert_eq!(run(&["query", &query, "--output", "raw"]).1, "503;1,5;time-out\n", "{query}");
+    }
+    for (words, value) in [("fine | stats count by status", "1\n"), ("* | stats max(status)", "503\n")] {
+        assert_eq!(run(&["query", &advice(words, ", write "), "--instant", "--output", "raw"]).1, value, "{words}");
+    }
+}
+
+#[test]
 fn commands_take_words_and_keep_logql() {
     let _turn = Weight::Light.turn();
     let mut mesh = filled(&[]);
