@@ -269,7 +269,7 @@ impl TimestampReader {
                 Some(reading) if reading.zone == Zone::Unstated && head::is_w3c(line, reading.end) => {
                     self.resolve(&layout::Reading { zone: Zone::Offset(0), ..reading })
                 }
-                Some(reading) => self.resolve(&reading).after(spot.lead(head)),
+                Some(reading) => self.resolve(&reading).after(spot.lead(head, reading.end)),
                 None if !has_read_pairs && spot.is_pair(head) => {
                     has_read_pairs = true;
                     pairs::read(self, &line[spot.word..])

@@ -21,10 +21,17 @@ impl Spot {
         layout::read(line, at, self.is_first || is_number_before_date(&line[at..]))
     }
 
-    /// Returns the kind of text before this word.
-    pub(super) fn lead(self, line: &[u8]) -> Lead {
+    /// Returns the kind of text before the timestamp in this word, which ends at `end`. A level after it marks a header.
+    pub(super) fn lead(self, line: &[u8], end: usize) -> Lead {
+        if self.word == 0 {
+            return Lead::Nothing;
+        }
+        let next = line[end..].split(|byte| !byte.is_ascii_alphanumeric()).find(|word| !word.is_empty());
+        if next.is_some_and(|word| word.len() > 1 && is_level(word)) {
+            return Lead::Header;
+        }
         if self.is_first {
-            return if self.word == 0 { Lead::Nothing } else { Lead::Message };
+            return Lead::Message;
         }
         let word = line[..self.word].trim_ascii_end().rsplit(u8::is_ascii_whitespace).next().unwrap_or_default();
         let name = word.strip_suffix(b":").unwrap_or(word);

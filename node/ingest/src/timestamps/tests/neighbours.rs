@@ -44,6 +44,7 @@ fn a_date_that_does_not_fit_its_neighbours_is_no_timestamp() {
 fn old_merged_and_unordered_logs_keep_their_times() {
     for lines in [
         [TODAY, "2024-01-01T09:00:00Z late", TODAY],
+        ["    2024-01-01T09:00:00Z [INFO] agent: started", TODAY, TODAY],
         [TODAY, "Dec 10 09:00:00 web-1 cron[1]: merged", TODAY],
         [TODAY, "shop: 2024/01/01 09:00:00 another log", "shop: 2024/01/01 09:00:01 b"],
         ["2026-12-01T10:00:00Z a", "shop: 2026/12/10 09:00:00 between", TODAY],
