@@ -285,4 +285,5 @@ const FIXED: &[(u64, &str)] = &[
     (10_000_000_000_711_272, "a batch that was damaged on its only holder blocked all later receipts"),
     (10_000_000_008_110_453, "discarding refused records also gave up the recalled ones of their batch"),
     (10_000_000_011_003_010, "a forwarder stayed forgotten on a member after clocks had jumped by months"),
+    (10_000_000_013_001_825, "simulator: it allowed no repetition if the abandoned request was stored last"),
 ];

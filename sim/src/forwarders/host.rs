@@ -28,7 +28,7 @@ pub(super) struct Forwarder {
     part: u32,
     member: u16,
     /// When it has sent the request that it waits for.
-    sent_at: Option<Timestamp>,
+    pub(super) sent_at: Option<Timestamp>,
     next_report: Timestamp,
     down_until: Timestamp,
     /// Set while it stops cleanly.
@@ -46,7 +46,7 @@ pub(super) struct Request {
     /// The records of each batch.
     pub(super) batches: Vec<Vec<usize>>,
     sent: Vec<Sent>,
-    at: Timestamp,
+    pub(super) at: Timestamp,
 }
 
 impl Forwarders {

@@ -139,6 +139,10 @@ impl Forwarders {
                 continue;
             }
             if let Some(ticket) = pending.ticket.filter(|_| copies.flatten().is_some()) {
+                // The forwarder may have given this request up, and another member may have been faster.
+                if self.hosts[pending.request.host].sent_at != Some(pending.request.at) {
+                    self.doubt(&pending.request);
+                }
                 self.on_stored(world, &pending.records, ticket);
             }
             let reply = copies.flatten().filter(|_| is_running).and_then(|copies| self.reply(world, &pending, copies));
