@@ -1,7 +1,7 @@
 //! Takes the deposits of forwarders. Positions stay on the member that has got them, under the name of their host. Other members
 //! read them only when a forwarder with this name starts without positions.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use data_encoding::BASE64;
@@ -20,7 +20,6 @@ use tokio::time::Instant;
 use super::Forwarders;
 use super::key::{Identity, LIFETIME};
 use super::roster::FORWARDERS_MAX;
-use crate::Intake;
 
 /// The recent deposits on a member.
 #[derive(Default)]
@@ -68,14 +67,14 @@ impl Forwarders {
         Ok(())
     }
 
-    /// Stores the positions of a deposit, and blocks meanwhile. Passes the effects of rules to the intake.
+    /// Stores the positions of a deposit, and blocks meanwhile. Passes the effects of rules on each tenant to `count`.
     /// Returns whether it asks for the positions of a predecessor.
     pub fn deposit(
         &self,
         store: &Store,
         identity: &Identity,
         body: &[u8],
-        intake: &Intake,
+        count: impl Fn(Option<&str>, &BTreeMap<String, u64>, &BTreeMap<String, Timestamp>),
     ) -> Result<bool, DepositError> {
         let Deposit { mut counts, positions, base, inherits } =
             serde_json::from_slice(body).map_err(|_| DepositError::Malformed)?;
@@ -85,7 +84,7 @@ impl Forwarders {
         }
         let RuleCounts { records, oldest, .. } = counts.unwrap_or_default();
         for (tenant, records) in &records {
-            intake.on_applied_elsewhere(identity.key.tenant_for(tenant), records, &oldest);
+            count(identity.key.tenant_for(tenant), records, &oldest);
         }
         if let Some(positions) = positions {
             keep(store, identity, positions, base)?;

@@ -19,7 +19,11 @@ pub(in crate::http) async fn take(State(app): State<SharedApp>, request: Request
     app.forwarders.admit_deposit(&identity).map_err(refusal)?;
     let body = body::read(&parts.headers, body, BYTES_MAX, &mut share).await?;
     let (own, sender) = (app.clone(), identity.clone());
-    let inherits = run_blocking(move || own.forwarders.deposit(&own.store, &sender, &body, &own.intake));
+    let inherits = run_blocking(move || {
+        own.forwarders.deposit(&own.store, &sender, &body, |tenant, counts, oldest| {
+            own.intake.on_applied_elsewhere(tenant, counts, oldest)
+        })
+    });
     let (inherits, mut inherited) = (inherits.await?.map_err(refusal)?, None);
     app.intake.reaches.save(&app.policies).await;
     if inherits {
