@@ -215,11 +215,11 @@ async function accessLog(page) {
   await finds(page, requests);
   assert.equal(await query(page), `service_name:nginx client:="${busiest}"`);
 
-  // No line that the page has read has this field.
+  // No line that the page has read has this field. One of the two has a header of syslog.
   await ask(page, "", all.length + 3);
   await page.fill("#find", "frontend");
   await page.getByRole("button", { name: "frontend not seen yet" }).click();
-  await page.getByLabel("shop: 1 lines").waitFor();
+  await page.getByLabel("shop: 2 lines").waitFor();
 }
 
 /** The page reads access logs itself, and must find the fields that the node finds. */
