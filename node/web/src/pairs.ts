@@ -8,6 +8,7 @@ const OBJECT = /\{\s*"/y;
 const DOUBLE = /"((?:[^"\\]|\\[^])*)"/y;
 const SINGLE = /'((?:[^'\\=]|\\[^]|=(?!'[A-Za-z\d])|'(?=[A-Za-z\d]))*)'(?![A-Za-z\d])/y;
 const STRING_OR_BRACE = /"(?:[^"\\]|\\[^])*"?|[{}]/g;
+// eslint-disable-next-line no-control-regex -- colour codes begin with ESC
 const COLOURS = /(?:(?:\x1b\(B)?\x1b\[[\d;:?]*[A-Za-z])+/g;
 const STRING_OR_OCTAL = /"(?:[^"\\]|\\[^])*"?|#033(?=[[(])|#01[125]/g;
 

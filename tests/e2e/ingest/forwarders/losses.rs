@@ -48,7 +48,7 @@ fn refused_records_wait_block_no_others_and_arrive_once() {
     let mut web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
     restart_ahead(&mut web, 15 * 60);
     let mut sent = records(100);
-    sent.iter_mut().step_by(2).for_each(|record| record.at += 15 * MINUTE);
+    sent.iter_mut().step_by(2).for_each(|record| record.at = now_nanos() + 15 * MINUTE);
     Protocol::LokiJson.push_well(&web.client(), "shop", &sent);
     wait_reported(&mesh, "web", "limits.future_max");
     wait_reported(&mesh, "web", "ahead of its member's");
