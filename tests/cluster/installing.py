@@ -8,7 +8,9 @@ from hashlib import sha256
 import kube
 from cluster import ZONES
 from programs import CHART, attempt, expect, run, until
+from reader import reading
 from release import Release, request
+from restarts import kept_secrets
 from world import World
 
 
@@ -52,6 +54,31 @@ def access(world: World) -> None:
     for pod in release.pods("forwarder"):
         expect(not any("secret" in volume for volume in pod["spec"]["volumes"]), "a forwarder mounts a Secret")
         expect(request(pod["status"]["podIP"], labels, {})[0] == 401, "a forwarder shows its logs")
+
+
+def resync(world: World) -> None:
+    """Further renderings, applied as Argo CD does, keep all Secrets and pods. Their job applies and prunes files."""
+    release = world.release
+
+    def state() -> object:
+        pods = release.pods("member") + release.pods("forwarder")
+        return kept_secrets(release), [pod["status"]["containerStatuses"][0]["containerID"] for pod in pods]
+
+    before = state()
+    release.kubectl("create", "secret", "generic", "hooks", "--from-literal=HOOK=http://127.0.0.1:3100/hunter2")
+    files = kube.new("v1", "ConfigMap", {"name": "files", "namespace": release.namespace})
+    receivers = "receivers: [{name: hook, kind: webhook, tenants: unused, matchers: '{a=`b`}', url: {env: HOOK}}]"
+    with reading(release):
+        for view in ["first", "second"]:
+            kube.apply(files | {"data": {"a.yaml": f"{receivers}\nviews: [{{name: {view}, parameters: words=a}}]"}})
+            said = release.helm(apply={"configMap": "files", "secret": "hooks", "flags": ["--prune"]})
+            expect("the mesh equals the files" in said and "hunter2" not in said, f"the jobs say: {said}")
+            views = [found["name"] for found in json.loads(release.request("/logmesh/v1/views", "grafana")[1])]
+            expect(views == [view], f"the mesh has the views {views}")
+    expect(state() == before, "a sync has changed a Secret or restarted a pod")
+    # Only a new pod reads the Secrets again.
+    release.kubectl("delete", "pod", *(release.pods(role)[-1]["metadata"]["name"] for role in ["member", "forwarder"]))
+    world.settle()
 
 
 def second(world: World) -> None:

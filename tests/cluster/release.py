@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import re
 import socket
 import ssl
 from dataclasses import dataclass, field
@@ -25,12 +26,42 @@ class Release:
     name: str = "logmesh"
     namespace: str = "logmesh"
     values: Object = field(default_factory=dict)
+    # Whether Helm only renders the chart.
+    is_synced: bool = False
 
     def helm(self, **values: object) -> str:
-        """Installs or upgrades the chart, with these values besides the earlier ones. Returns its notes."""
+        """Installs or upgrades the chart, with these values besides the earlier ones. Returns the output."""
         self.values |= values
         flags = [f"--namespace={self.namespace}", "--create-namespace", f"--set=shape={self.shape}", "--values=-"]
+        if self.is_synced:
+            return self.sync(run("helm", "template", self.name, CHART, *flags, stdin=json.dumps(self.values)))
         return run("helm", "upgrade", "--install", self.name, CHART, *flags, stdin=json.dumps(self.values))
+
+    def sync(self, rendering: str) -> str:
+        """Applies a rendering in the phases of Argo CD. Returns the output of its jobs."""
+        phases = {"pre": "", "main": "", "post": ""}
+        for document in rendering.split("\n---\n"):
+            hook = re.search("helm.sh/hook: (pre|post)-", document)
+            phases[hook[1] if hook else "main"] += f"{document}\n---\n"
+
+        def act(phase: str, *command: str) -> str:
+            return run("kubectl", *command, "--filename=-", stdin=phases[phase]) if phases[phase] else ""
+
+        def run_hooks(phase: str) -> str:
+            act(phase, "delete", "--ignore-not-found")
+            jobs = [name for name in act(phase, "create", "--output=name").split() if name.startswith("job")]
+            for job in jobs:
+                self.kubectl("wait", job, "--for=condition=Complete", "--timeout=180s")
+                failures = self.kubectl("get", job, "--output=jsonpath={.status.failed}")
+                expect(not failures, f"{job} has failed {failures} times")
+            return "".join(self.kubectl("logs", job) for job in jobs)
+
+        kube.apply(kube.new("v1", "Namespace", {"name": self.namespace}))
+        said = run_hooks("pre")
+        act("pre", "delete")
+        act("main", "apply")
+        self.wait_rolled_out()
+        return said + run_hooks("post")
 
     def apply_manifests(self, binary: Path, directory: Path) -> None:
         """Follows the manual."""

@@ -38,6 +38,7 @@ SHAPES: dict[str, list[Scenario]] = {
     "forwarders": [*CHART, hosts.scale, restarts.certificate, installing.second, installing.reinstall],
     "members": [*CHART, restarts.leave, installing.reinstall],
     "manifests": [installing.zones, restarts.upgrade, hosts.grow],
+    "argo": [installing.resync],
 }
 
 
@@ -68,7 +69,8 @@ def main() -> None:
         archives = images.build(binary, Path(directory))
         for shape in arguments.shapes:
             cluster = Cluster(Path(directory, shape), archives)
-            world = World(binary, cluster, Release(shape), Writers(cluster.directory / "ledger"))
+            release = Release("forwarders", is_synced=True) if shape == "argo" else Release(shape)
+            world = World(binary, cluster, release, Writers(cluster.directory / "ledger"))
             chosen = [scenario for scenario in SHAPES[shape] if scenario.__name__ in arguments.only]
             failed += play(world, chosen, arguments.hold)
     if failed:
@@ -78,7 +80,7 @@ def main() -> None:
 
 def play(world: World, scenarios: list[Scenario], holds: bool) -> list[str]:
     """Returns the scenarios that have failed."""
-    cluster, shape, failed = world.cluster, world.release.shape, []
+    cluster, shape, failed = world.cluster, world.cluster.directory.name, []
     try:
         say(f"== {shape}: starting the cluster")
         cluster.start()
