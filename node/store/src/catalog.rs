@@ -4,14 +4,12 @@
 //! stream's labels. Scans can therefore recognise a stream by the address of its labels.
 
 use std::collections::{BTreeSet, HashMap};
-use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
-use hashbrown::HashTable;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::record::Labels;
 use logmesh_base::segment::ExtentId;
@@ -28,10 +26,12 @@ use crate::header::BlockEntry;
 use crate::label_index::{LabelIndex, hash_of};
 use crate::opened::pass_count;
 use crate::sections::Tag;
+use crate::shared_labels::{STREAM_BYTES, SharedLabels};
 
 /// The headers that queries have used recently.
 pub(crate) struct Catalog {
     state: Mutex<State>,
+    labels: Arc<SharedLabels>,
     bytes_max: usize,
 }
 
@@ -117,10 +117,7 @@ struct State {
     headers_bytes: usize,
     /// The part of `headers_bytes` that the directories of blocks take.
     block_directories_bytes: usize,
-    /// All labels that are in use, with the hashes of their canonical bytes.
-    labels: HashTable<(u64, Arc<Labels>)>,
-    labels_bytes: usize,
-    hasher: RandomState,
+    labels: Arc<SharedLabels>,
     /// When unused entries were last removed, and the size that remained.
     swept: (Instant, usize),
 }
@@ -128,17 +125,9 @@ struct State {
 impl Catalog {
     /// Returns an empty cache of about `bytes_max` bytes.
     pub(crate) fn new(bytes_max: usize) -> Self {
-        let (headers, labels, hasher) = Default::default();
-        let state = State {
-            headers,
-            headers_bytes: 0,
-            block_directories_bytes: 0,
-            labels,
-            labels_bytes: 0,
-            hasher,
-            swept: (Instant::now(), 0),
-        };
-        Self { state: Mutex::new(state), bytes_max }
+        let (headers, labels) = Default::default();
+        let state = State { headers, headers_bytes: 0, block_directories_bytes: 0, labels, swept: (Instant::now(), 0) };
+        Self { labels: state.labels.clone(), state: Mutex::new(state), bytes_max }
     }
 
     /// Reads `value`, the header of an extent in the database. Decodes all of it only if it may have records in `range`.
@@ -165,8 +154,8 @@ impl Catalog {
 
     /// Prepares the header of an extent with this hash for scans. Keeps it unless the cache is full.
     pub(crate) fn add(&self, key: (ExtentId, u64), filed: Filed) -> Result<Arc<Listed>, ReadError> {
+        let listed = Arc::new(Listed::new(filed, &self.labels)?);
         let state = &mut *self.state.lock();
-        let listed = Arc::new(state.list(filed)?);
         // A full cache keeps the headers that were just used. Otherwise, a query with too many headers would replace
         // each one before its next run needs it.
         let is_due = state.swept.0.elapsed() > RECENT || state.bytes() > state.swept.1 + self.bytes_max / 4;
@@ -229,53 +218,11 @@ impl Catalog {
 
 impl State {
     fn bytes(&self) -> usize {
-        self.headers_bytes + self.labels_bytes
+        self.headers_bytes + self.labels.bytes()
     }
 
     fn bytes_without_directories(&self) -> usize {
         self.bytes() - self.block_directories_bytes
-    }
-
-    fn list(&mut self, mut filed: Filed) -> Result<Listed, ReadError> {
-        let mut directories = Vec::with_capacity(filed.header.tenants.len());
-        for tenant in &mut filed.header.tenants {
-            let mut streams = Vec::with_capacity(tenant.streams.len());
-            for labels in std::mem::take(&mut tenant.streams) {
-                streams.push(self.shared(&labels)?);
-            }
-            let (index, was_searched, names) = Default::default();
-            directories.push(Directory { streams, index, was_searched, names });
-        }
-        let passes = pass_count(&filed.header);
-        (filed.stored_header, filed.header.sizes) = (Bytes::new(), Vec::new());
-        filed.header.sections.insert(Tag::Notes, Vec::new());
-        // Decoding leaves space for at least four of each, and small extents have one.
-        filed.header.tenants.shrink_to_fit();
-        filed.header.blocks.shrink_to_fit();
-        let (index, filters, value_counts) = Default::default();
-        let block_directories = filed.header.blocks.iter().map(|_| OnceLock::new()).collect();
-        Ok(Listed {
-            filed,
-            directories,
-            index,
-            filters,
-            value_counts,
-            block_directories,
-            passes,
-            used: AtomicU32::new(seconds()),
-        })
-    }
-
-    /// Returns the only copy of the labels with these canonical bytes.
-    fn shared(&mut self, bytes: &[u8]) -> Result<Arc<Labels>, ReadError> {
-        let hash = self.hasher.hash_one(bytes);
-        if let Some((_, labels)) = self.labels.find(hash, |(other, labels)| *other == hash && labels.has_bytes(bytes)) {
-            return Ok(labels.clone());
-        }
-        let labels = Arc::new(Labels::from_bytes(bytes).map_err(|_| ReadError::Damaged)?);
-        self.labels_bytes += labels.size_bytes() + STREAM_BYTES;
-        self.labels.insert_unique(hash, (hash, labels.clone()), |(hash, _)| *hash);
-        Ok(labels)
     }
 
     /// Removes the headers that were not used within `age`, and the labels that neither a header nor a query uses.
@@ -283,11 +230,9 @@ impl State {
         let now = seconds();
         self.headers
             .retain(|_, listed| u64::from(now.saturating_sub(listed.used.load(Ordering::Relaxed))) < age.as_secs());
-        self.labels.retain(|(_, labels)| Arc::strong_count(labels) > 1);
-        self.labels.shrink_to_fit(|(hash, _)| *hash);
+        self.labels.sweep();
         self.headers_bytes = self.headers.values().map(|listed| listed.size_bytes()).sum();
         self.block_directories_bytes = self.headers.values().map(|listed| listed.block_directories_bytes()).sum();
-        self.labels_bytes = self.labels.iter().map(|(_, labels)| labels.size_bytes() + STREAM_BYTES).sum();
         self.swept = (Instant::now(), self.bytes());
     }
 }
@@ -312,6 +257,33 @@ impl Times {
 }
 
 impl Listed {
+    fn new(mut filed: Filed, labels: &SharedLabels) -> Result<Self, ReadError> {
+        let mut directories = Vec::with_capacity(filed.header.tenants.len());
+        for tenant in &mut filed.header.tenants {
+            let streams = labels.share(&std::mem::take(&mut tenant.streams))?;
+            let (index, was_searched, names) = Default::default();
+            directories.push(Directory { streams, index, was_searched, names });
+        }
+        let passes = pass_count(&filed.header);
+        (filed.stored_header, filed.header.sizes) = (Bytes::new(), Vec::new());
+        filed.header.sections.insert(Tag::Notes, Vec::new());
+        // Decoding leaves space for at least four of each, and small extents have one.
+        filed.header.tenants.shrink_to_fit();
+        filed.header.blocks.shrink_to_fit();
+        let (index, filters, value_counts) = Default::default();
+        let block_directories = filed.header.blocks.iter().map(|_| OnceLock::new()).collect();
+        Ok(Self {
+            filed,
+            directories,
+            index,
+            filters,
+            value_counts,
+            block_directories,
+            passes,
+            used: AtomicU32::new(seconds()),
+        })
+    }
+
     /// Keeps the header in the cache for longer.
     pub(crate) fn touch(&self) {
         self.used.store(seconds(), Ordering::Relaxed);
@@ -404,8 +376,6 @@ fn seconds() -> u32 {
     FIRST.elapsed().as_secs() as u32
 }
 
-/// Estimated memory for each stream in a table, a directory or an index.
-const STREAM_BYTES: usize = 48;
 /// Minimum size of a block's directory that is kept. Smaller ones are decompressed in a few microseconds.
 const BLOCK_DIRECTORY_BYTES_MIN: usize = 8 << 10;
 /// A full cache replaces only headers that were not used for this long. A guess.

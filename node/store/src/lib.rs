@@ -69,6 +69,7 @@ mod seal;
 mod searchable;
 mod sections;
 mod settings;
+mod shared_labels;
 mod slices;
 mod sort_rows;
 mod spans;

@@ -50,7 +50,8 @@ pub(crate) fn families(settings: &Settings, cache: &Cache) -> Vec<ColumnFamilyDe
 pub(crate) fn family_options(family: Family, settings: &Settings, cache: &Cache) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
-    table.set_block_size(16 << 10);
+    // A query needs a few small pages of each window's index, and the cache keeps whole blocks.
+    table.set_block_size(if family == Family::Extents { 4 << 10 } else { 16 << 10 });
     // The indexes of open files stay in memory. This stores the common prefix of their long keys less often.
     table.set_index_block_restart_interval(8);
     let mut options = Options::default();

@@ -248,7 +248,7 @@ impl Scan<'_> {
             asks_objects || request.uses_window_indexes && planner.view.may_have_index(same[0].window)
         };
         let windows = Vec::from_iter(windows.filter(is_indexed).take(count));
-        let work = |same: &&[SegmentId]| {
+        let of_window = |same: &&[SegmentId]| {
             let mut found = narrower.narrow(same).unwrap_or_default();
             let mut rows = std::mem::take(&mut found.rows).into_iter();
             let flow = unordered.map_or(ControlFlow::Continue(()), |sink| rows.try_for_each(sink));
@@ -257,13 +257,18 @@ impl Scan<'_> {
         planner.compared.write().clear();
         // One window can take long, so the other cores do not wait for it.
         let pace = Pace::Cores { alone: Duration::ZERO, if_slow: in_order::SLOW_INDEX_THREADS };
-        in_order(pace, &windows, &work, &mut |_, (flow, found)| {
-            narrowed.extend(found.segments);
-            times.extend(found.times);
-            planner.compared.write().extend(found.compared);
-            findings.add(found.findings);
-            request.check(findings)?;
-            flow
+        // Most windows of a long range take less time than passing a result between threads.
+        let chunks = Vec::from_iter(windows.chunks(windows.len().div_ceil(ROUND_CHUNKS).max(1)));
+        let work = |windows: &&[&[SegmentId]]| Vec::from_iter(windows.iter().map(of_window));
+        in_order(pace, &chunks, &work, &mut |_, results| {
+            results.into_iter().try_for_each(|(flow, found)| {
+                narrowed.extend(found.segments);
+                times.extend(found.times);
+                planner.compared.write().extend(found.compared);
+                findings.add(found.findings);
+                request.check(findings)?;
+                flow
+            })
         })?;
         let mut segments = later.split_off(..len).expect("the windows are a part of the segments").to_vec();
         narrowed.extend(objects::narrow(planner, &segments, findings));
@@ -414,5 +419,7 @@ fn rests<'a>(
 
 /// Number of units from which a round takes no further window. Enough to keep all cores busy if windows have little data.
 const ROUND_UNITS: usize = 256;
+/// Maximum parts into which the windows of a round are divided for the threads.
+const ROUND_CHUNKS: usize = 64;
 /// Number of blocks that one thread adds up at a time. Their total row count must fit into a `u32`.
 const SUM_UNITS: usize = 128;

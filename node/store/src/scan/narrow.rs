@@ -126,6 +126,8 @@ impl<'a> Narrower<'a> {
         }
         if candidates.is_empty() || !needed.contains(&true) {
             needed.fill(false);
+        } else if counted.is_none() && request.suspects.is_none() && are_slices_enough(index, &candidates) {
+            return Some(Some(Matched { numbers: candidates, labels: Vec::new(), shared: index.shared() }));
         } else if counted.is_some() || request.suspects.is_some() || self.is_selective(index, &candidates)? {
             let matched = self.matched(index, &candidates)?;
             return self.by_streams(index, (counted, &matched), needed, found).map(|()| Some(matched));
@@ -247,6 +249,13 @@ impl<'a> Narrower<'a> {
         });
         Some(Counter::new(index, bins, extents.collect(), (counting, planner.request.range), needs_levels))
     }
+}
+
+/// Whether the labels and counts of these streams would cost more reads than they save. The only extent of a window has all its
+/// streams, and neighbours share a slice.
+fn are_slices_enough(index: &WindowIndex<'_>, candidates: &[u32]) -> bool {
+    let span = candidates.last().zip(candidates.first()).map_or(0, |(last, first)| (last - first) as usize);
+    index.cover.extents.len() == 1 && span * FEW_PARTS <= index.stream_count as usize
 }
 
 /// A selector of more than one in this many streams rules out hardly any extent. A guess.

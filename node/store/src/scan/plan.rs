@@ -11,7 +11,7 @@ use logmesh_base::record::Labels;
 use logmesh_base::segment::{ExtentId, SegmentId, Window};
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use crate::catalog::{ByStream, Contents, Listed, Times, address};
 use crate::contents::Narrowed;
@@ -40,17 +40,18 @@ pub(crate) struct Planner<'a> {
     pub(crate) times: RwLock<BTreeMap<SegmentId, (i64, i64)>>,
     /// The next segments that indexes have compared with each other, with the times at which they may have equal entries.
     pub(crate) compared: RwLock<BTreeMap<SegmentId, Halves>>,
+    /// Most streams of an extent are also in the next one. Each thread takes one of these maps.
+    known: Mutex<Vec<Known>>,
 }
+
+/// Whether streams match, with the labels that keep their addresses in use.
+type Known = ByStream<(bool, Arc<Labels>)>;
 
 /// The plan for some segments.
 #[derive(Default)]
 struct Plan {
     units: Vec<Unit>,
     findings: Findings,
-    /// Whether each stream matches. Most extents of a segment have the same streams.
-    streams: ByStream<bool>,
-    /// Keeps the labels of `streams` at their addresses.
-    headers: Vec<Arc<Listed>>,
 }
 
 /// The plan for the windows that a scan reads next.
@@ -84,8 +85,9 @@ impl<'a> Planner<'a> {
         request: &'a ScanRequest<'a>,
         filter: &'a LineFilter<'a>,
     ) -> Self {
-        let (unerased, narrowed, times, compared) = Default::default();
-        Self { view, caches, request, filter, skipper: Skipper::new(request), unerased, narrowed, times, compared }
+        let (unerased, narrowed, times, compared, known) = Default::default();
+        let skipper = Skipper::new(request);
+        Self { view, caches, request, filter, skipper, unerased, narrowed, times, compared, known }
     }
 
     /// Returns the earliest and latest timestamp that the records of a segment can have.
@@ -275,13 +277,15 @@ impl<'a> Planner<'a> {
             return plan.findings.add_verdicts(&verdicts);
         }
         let (mut matches, mut matched) = (vec![false; directory.streams.len()], candidates);
+        let mut known = self.known.lock().pop().unwrap_or_default();
         matched.retain(|stream| {
             let labels = &directory.streams[*stream as usize];
-            let known = plan.streams.entry(address(labels));
-            matches[*stream as usize] = *known.or_insert_with(|| (self.request.matches)(labels));
+            let entry = known.entry(address(labels));
+            matches[*stream as usize] = entry.or_insert_with(|| ((self.request.matches)(labels), labels.clone())).0;
             matches[*stream as usize]
         });
-        plan.headers.push(listed.clone());
+        let is_small = known.len() <= KNOWN_STREAMS.max(2 * directory.streams.len());
+        self.known.lock().extend(is_small.then_some(known));
         let chosen = Arc::new(Chosen { listed, matches, matched, may_pass: OnceLock::new() });
         let blocks = chosen.listed.filed.header.blocks.iter().enumerate();
         for (at, block) in blocks.filter(|(_, block)| block.tenant as usize == tenant) {
@@ -421,6 +425,8 @@ pub(crate) fn bounds_of(window: Window) -> (i64, i64) {
 
 /// Minimum streams of an extent for each matching one, from which the matching ones are few. A guess.
 const STREAMS_PER_FEW_MIN: usize = 64;
+/// Number of streams that a thread may remember even for a small extent.
+const KNOWN_STREAMS: usize = 4_096;
 /// Number of extents whose indexes one thread checks at a time.
 const EXTENTS_AT_ONCE: usize = 8;
 /// Number of consecutive small segments from which one thread plans them.
