@@ -2,7 +2,7 @@
 
 mod listed;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ impl App {
     /// Tells queries how far the logs of forwarders have arrived.
     pub(crate) fn publish_lateness(&self, keys: &Keys) {
         let (now, patience) = (Clock::timestamp(), self.patience());
-        let (mut late, mut by_key) = (Vec::new(), HashMap::new());
+        let (mut late, mut by_key) = (Vec::new(), BTreeMap::new());
         let roster = self.forwarders.roster.lock();
         let gone = roster.table.abandoned(keys.resend).map(|(row, loss)| (row, Some(loss)));
         for (row, loss) in roster.rows().map(|row| (row, None)).chain(gone) {

@@ -1,7 +1,7 @@
 //! Enrolment keys, and the credentials that they sign. Only keys and revocations are policies, so a credential costs the
 //! mesh no shared row.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ pub struct Identity {
 #[expect(missing_docs, reason = "the names explain themselves")]
 pub struct Keys {
     pub table: Arc<PolicyTable>,
-    pub by_id: HashMap<String, Arc<Key>>,
+    pub by_id: BTreeMap<String, Arc<Key>>,
     /// The latest loss of records that forwarders can make up for.
     pub resend: Option<Resend>,
     revoked: HashSet<String>,

@@ -1,6 +1,6 @@
 //! Adds the names and the limits of forwarders to their rows. It does no I/O.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use logmesh_api::hosts::{includes, overlap};
@@ -19,7 +19,7 @@ pub struct Roster {
     /// The rows that members exchange.
     pub table: forwarding::Roster,
     /// The number of hosts of each key, and their bytes today.
-    usage: HashMap<String, (u64, u64)>,
+    usage: BTreeMap<String, (u64, u64)>,
     /// The forwarders that have sent batches to this member.
     turns: HashMap<String, Turn>,
 }
@@ -90,11 +90,10 @@ impl Roster {
         patience: Duration,
     ) -> Result<String, String> {
         // Kubernetes has proved the name, and a host has only one such forwarder.
-        let is_predecessor = |row: &&Row| {
-            let is_proved = claims.key == CLUSTER_KEY && row.key == CLUSTER_KEY;
-            is_proved && row.id != claims.id && row.wanted_name() == claims.host
-        };
-        let predecessors = Vec::from_iter(self.rows().filter(is_predecessor).cloned());
+        let is_predecessor =
+            |row: &&Row| row.key == CLUSTER_KEY && row.id != claims.id && row.wanted_name() == claims.host;
+        let rows = self.rows().take_while(|_| claims.key == CLUSTER_KEY);
+        let predecessors = Vec::from_iter(rows.filter(is_predecessor).cloned());
         let replaces = predecessors.first().cloned();
         for mut row in predecessors {
             // Its last contact may have been with another member, whose row must lose against this one.

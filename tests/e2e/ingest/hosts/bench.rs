@@ -14,28 +14,19 @@ fn three_members_serve_ten_thousand_forwarders() {
     let _turn = Weight::Alone.turn();
     raise_file_limit();
     let size = size_from_env("LOGMESH_BENCH_FORWARDERS", 10_000) as usize;
-    let mut mesh =
-        Mesh::start_changed(3, &[("LOGMESH_HTTP_AUTH", "tokens")], |_, plan| *plan = plan.clone().with_tls());
-    mesh.nodes.iter_mut().for_each(|node| node.plan.settings.retain(|(name, _)| name == "LOGMESH_HTTP_AUTH"));
+    let (mut mesh, control) = (filled_mesh(), filled_mesh());
     let clients = [0, 1, 2].map(|at| mesh.client(at));
-    let body = lines(0, 10_000).join("\n");
-    (0..200).for_each(|at| {
-        assert_eq!(clients[at % 3].post("/logmesh/v1/lines?app=old", &[], body.as_bytes()).unwrap().status, 204)
-    });
-    restart(&mut mesh, || ());
-    sleep(PERIOD);
-    let alone = Figures::measure(&mesh);
-
     let (key, began) = (create_key(&clients[0], &json!({})), Instant::now());
     let mut hosts = Vec::from_iter((0..size).map(|at| Host::new(at, &clients[at % 3], &key)));
     in_parallel(&mut hosts, |hosts| hosts.iter_mut().for_each(Host::enrol));
     println!("{size} forwarders have enrolled in {:.1} s", began.elapsed().as_secs_f64());
-    let idle = while_reporting(&mut hosts, || {
+    let [alone, idle] = while_reporting(&mut hosts, |is_paused| {
         sleep(2 * PERIOD);
-        let figures = Figures::measure(&mesh);
+        let figures = Figures::measure([&control, &mesh], is_paused);
         assert_eq!(clients[1].json("/logmesh/v1/status")["forwarders"]["states"], json!({ "live": size }));
         figures
     });
+    drop(control);
     println!("| | without forwarders | with idle ones |\n|---|--:|--:|");
     println!("| CPU of the busiest member, cores | {:.3} | {:.3} |", alone.cpu, idle.cpu);
     println!("| memory of the largest member, MB | {:.0} | {:.0} |", alone.memory / 1e6, idle.memory / 1e6);
@@ -51,6 +42,18 @@ fn three_members_serve_ten_thousand_forwarders() {
     deliver_backlog(&mesh, &mut hosts);
     assert!(idle.cpu - alone.cpu <= 0.25 && idle.memory - alone.memory <= 300e6, "idle forwarders cost too much");
     assert!(idle.queries.iter().zip(alone.queries).all(|(with, without)| *with <= 1.2 * without), "queries are slower");
+}
+
+fn filled_mesh() -> Mesh {
+    let mut mesh =
+        Mesh::start_changed(3, &[("LOGMESH_HTTP_AUTH", "tokens")], |_, plan| *plan = plan.clone().with_tls());
+    mesh.nodes.iter_mut().for_each(|node| node.plan.settings.retain(|(name, _)| name == "LOGMESH_HTTP_AUTH"));
+    let body = lines(0, 10_000).join("\n");
+    for at in 0..200 {
+        assert_eq!(mesh.client(at % 3).post("/logmesh/v1/lines?app=old", &[], body.as_bytes()).unwrap().status, 204);
+    }
+    restart(&mut mesh, || ());
+    mesh
 }
 
 fn restart(mesh: &mut Mesh, outage: impl FnOnce()) {
@@ -96,20 +99,23 @@ fn deliver_backlog(mesh: &Mesh, hosts: &mut [Host]) {
     assert_eq!(count(&mesh.client(2), r#"{app="new"}"#), (size * BACKLOG) as u64);
 }
 
-/// Runs `work` while each host reports once in each period.
-fn while_reporting<T>(hosts: &mut [Host], work: impl FnOnce() -> T) -> T {
-    let is_done = AtomicBool::new(false);
+/// Runs `work` while each host reports once in each period. It gets a flag that pauses the reports.
+fn while_reporting<T>(hosts: &mut [Host], work: impl FnOnce(&AtomicBool) -> T) -> T {
+    let (is_done, is_paused) = (AtomicBool::new(false), AtomicBool::new(false));
     let report = |hosts: &mut [Host]| {
         let (pause, began) = (PERIOD / hosts.len() as u32, Instant::now());
         let began = began + pause.mul_f64(rand::random());
         for turn in (0..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
             sleep((began + pause * turn).saturating_duration_since(Instant::now()));
-            hosts[turn as usize % hosts.len()].retrying(|host| host.exchange(REPORT_PATH, &[]));
+            if !is_paused.load(Ordering::Relaxed) {
+                hosts[0].retrying(|host| host.exchange(REPORT_PATH, &[]));
+                hosts.rotate_left(1);
+            }
         }
     };
     scope(|scope| {
         scope.spawn(|| in_parallel(hosts, report));
-        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
+        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work(&is_paused)));
         is_done.store(true, Ordering::Relaxed);
         outcome.unwrap()
     })
@@ -217,18 +223,28 @@ struct Figures {
 }
 
 impl Figures {
-    fn measure(mesh: &Mesh) -> Self {
-        let before = Vec::from_iter(mesh.nodes.iter().map(Node::cpu_seconds));
+    /// The speed of a machine drifts, so the meshes answer in turns. No host reports while the first one does.
+    fn measure(meshes: [&Mesh; 2], is_paused: &AtomicBool) -> [Self; 2] {
+        let cpu = || meshes.map(|mesh| [0, 1, 2].map(|at| mesh.nodes[at].cpu_seconds()));
+        let before = cpu();
         sleep(2 * PERIOD);
-        let used = mesh.nodes.iter().zip(before).map(|(node, before)| node.cpu_seconds() - before);
-        let cpu = used.fold(0.0, f64::max) / (2 * PERIOD).as_secs_f64();
-        let memory = mesh.nodes.iter().map(|node| node.memory("VmRSS")).max().unwrap() as f64;
-        let queries = QUERIES.map(|query| {
-            let mut times = Vec::from_iter((0..150).map(|at| time(&mesh.client(at % 3), query)));
-            times.sort_by(f64::total_cmp);
-            times[times.len() / 2]
-        });
-        Self { cpu, memory, queries }
+        let after = cpu();
+        let memory = meshes.map(|mesh| mesh.nodes.iter().map(|node| node.memory("VmRSS")).max().unwrap() as f64);
+        let mut times: [[Vec<f64>; 2]; 2] = Default::default();
+        for at in [0, 1].repeat(10) {
+            is_paused.store(at == 0, Ordering::Relaxed);
+            // Members exchange the last reports within a second.
+            sleep(Duration::from_millis(1_200));
+            for (query, times) in QUERIES.iter().zip(&mut times[at]) {
+                times.extend((0..15).map(|node| time(&meshes[at].client(node % 3), query)));
+                times.sort_by(f64::total_cmp);
+            }
+        }
+        [0, 1].map(|at| {
+            let used = after[at].iter().zip(before[at]).map(|(after, before)| after - before).fold(0.0, f64::max);
+            let queries = times[at].each_ref().map(|times| times[times.len() / 2]);
+            Self { cpu: used / (2 * PERIOD).as_secs_f64(), memory: memory[at], queries }
+        })
     }
 }
 
