@@ -98,10 +98,10 @@ impl Api {
         self.parse(self.request(path, query, detail, REQUEST_TIMEOUT)?)
     }
 
-    /// Sends a review, and returns the answer.
-    pub fn post(&self, path: &str, review: &Value) -> Result<Value, ApiError> {
+    /// Creates an object, such as a Secret or the review of a token, and returns the answer.
+    pub fn post(&self, path: &str, object: &Value) -> Result<Value, ApiError> {
         let request = self.agent(REQUEST_TIMEOUT)?.post(format!("{}{path}", self.url));
-        self.parse(self.check(request.header("Authorization", self.bearer()?).send_json(review))?)
+        self.parse(self.check(request.header("Authorization", self.bearer()?).send_json(object))?)
     }
 
     /// Begins to watch the list at `path`. The server ends the watch after `duration`, which must be a second or more.

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 use std::sync::Once;
 
-use ipnet::IpNet;
+use logmesh_bucket::skips_proxy;
 use tracing::warn;
 use ureq::http::Uri;
 use ureq::{Proxy, ProxyProtocol};
@@ -35,30 +35,11 @@ fn choose(uri: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<String
     let set = |name: &str| variable(name).filter(|value| !value.trim().is_empty());
     let either = |name: &str| set(name).or_else(|| set(&name.to_ascii_lowercase()));
     let (name, usual_port) = if uri.scheme_str() == Some("https") { ("HTTPS_PROXY", 443) } else { ("HTTP_PROXY", 80) };
-    let (host, port) = (host_of(uri), uri.port_u16().unwrap_or(usual_port));
-    let exceptions = either("NO_PROXY").unwrap_or_default().to_ascii_lowercase();
-    let mut entries = exceptions.split(',').flat_map(str::split_whitespace);
-    if is_loopback(uri) || entries.any(|entry| covers(entry, host.trim_end_matches('.'), port)) {
+    if is_loopback(uri) || skips_proxy(&host_of(uri), uri.port_u16().unwrap_or(usual_port), &variable) {
         return None;
     }
     // Unlike Go and curl, release 0.2.0 takes `HTTP_PROXY` for HTTPS, and a host may have no other way out.
     [name, "ALL_PROXY", "HTTP_PROXY"].into_iter().find_map(either)
-}
-
-/// Tells whether an entry of `NO_PROXY` covers a host. Names are not resolved.
-fn covers(entry: &str, host: &str, port: u16) -> bool {
-    let has_port = entry.parse::<IpAddr>().is_err();
-    let entry = entry.strip_suffix(&format!(":{port}")).filter(|_| has_port).unwrap_or(entry).trim_matches(['[', ']']);
-    if let Ok(network) = entry.parse::<IpNet>().or_else(|_| entry.parse::<IpAddr>().map(IpNet::from)) {
-        return host.parse().is_ok_and(|address: IpAddr| network.contains(&address));
-    }
-    // Release 0.2.0 also takes beginnings such as `10.*` and `10.`.
-    if entry.ends_with(['*', '.']) && host.starts_with(entry.trim_end_matches('*')) {
-        return true;
-    }
-    let is_end = entry.starts_with(['*', '.']);
-    let domain = entry.trim_start_matches('*').trim_end_matches('.');
-    !domain.is_empty() && host.strip_suffix(domain).is_some_and(|rest| is_end || rest.is_empty() || rest.ends_with('.'))
 }
 
 fn host_of(uri: &Uri) -> String {

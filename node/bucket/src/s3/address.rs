@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use reqwest::Url;
 
-use crate::{Access, BucketError};
+use crate::{Access, BucketError, skips_proxy};
 
 /// Where the requests for a bucket go.
 #[derive(Clone, Debug)]
@@ -12,8 +12,6 @@ pub(super) struct Address {
     /// The URL that keys are appended to, without credentials.
     pub(super) url: String,
     pub(super) region: String,
-    /// Whether the server runs on this host, so that a proxy cannot reach it.
-    pub(super) is_local: bool,
 }
 
 impl Address {
@@ -30,18 +28,20 @@ impl Address {
             } else {
                 format!("https://s3.{region}.{domain}/{bucket}")
             };
-            return Ok(Self { url, region, is_local: false });
+            return Ok(Self { url, region });
         };
         let endpoint = parse_endpoint(endpoint)?;
-        let is_local = is_local(&endpoint);
-        Ok(Self { url: format!("{}/{bucket}", endpoint.as_str().trim_end_matches('/')), region, is_local })
+        Ok(Self { url: format!("{}/{bucket}", endpoint.as_str().trim_end_matches('/')), region })
     }
 }
 
-/// Returns whether a server runs on this host.
-pub(super) fn is_local(url: &Url) -> bool {
+/// Returns whether a server runs on this host, or is in `NO_PROXY`. For all others, reqwest chooses the proxy.
+pub(super) fn is_direct(url: &str) -> bool {
+    let Ok(url) = Url::parse(url) else { return false };
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+    host == "localhost"
+        || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+        || skips_proxy(host, url.port_or_known_default().unwrap_or_default(), |name| std::env::var(name).ok())
 }
 
 /// Returns whether a text is short, and has only the characters of regions and error codes.

@@ -10,7 +10,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCr
 use object_store::{CredentialProvider, RetryConfig};
 use parking_lot::Mutex;
 
-use super::address::is_local;
+use super::address::is_direct;
 use super::transport::Transport;
 use super::{own_error, wrap};
 use crate::keys::DEFAULT_PROFILE;
@@ -62,8 +62,8 @@ fn role(access: &Access, region: &str) -> Result<Source, BucketError> {
         ));
     }
     // Only STS is outside the host's own network.
-    let token_service = value("AWS_ENDPOINT_URL_STS").and_then(|text| reqwest::Url::parse(text).ok());
-    let uses_proxy = token_file.is_some() && !token_service.as_ref().is_some_and(is_local);
+    let usual = format!("https://sts.{region}.amazonaws.com");
+    let uses_proxy = token_file.is_some() && !is_direct(value("AWS_ENDPOINT_URL_STS").unwrap_or(&usual));
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name("unused")
         .with_region(region)

@@ -21,7 +21,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::Instant;
 
-use super::address::Address;
+use super::address::{Address, is_direct};
 use super::refusal::{Refusal, field};
 use crate::{BucketError, Counts};
 
@@ -100,7 +100,7 @@ impl Transport {
         ca_file: Option<&Path>,
         counts: Arc<Mutex<Counts>>,
     ) -> Result<Self, BucketError> {
-        let client = client(address.url.starts_with("https:"), ca_file, !address.is_local)?;
+        let client = client(address.url.starts_with("https:"), ca_file, !is_direct(&address.url))?;
         let is_google = Arc::new(AtomicBool::new(address.url.contains(".googleapis.com")));
         Ok(Self { client, counts, is_for_role: false, is_google })
     }
