@@ -267,18 +267,19 @@ impl Cluster {
     }
 
     /// Returns how many words of the pattern equal those of the line, and how many constant words the pattern has.
-    /// Returns `None` if the separators differ.
+    /// Returns `None` if the separators or the statuses differ.
     fn similarity(&self, views: &[&str]) -> Option<(usize, usize)> {
         let (mut same, mut words) = (0, 0);
+        let can_vary = |view: &str| tokens::is_word(view) && !tokens::is_decisive(view);
         for (token, view) in self.tokens.iter().zip(views) {
             match token {
-                Token::Any if tokens::is_word(view) => {}
+                Token::Any if can_vary(view) => {}
                 Token::Any => return None,
                 Token::Text(text) if text == view => {
                     same += usize::from(tokens::is_word(view));
                     words += usize::from(tokens::is_word(view));
                 }
-                Token::Text(text) if tokens::is_word(text) && tokens::is_word(view) => words += 1,
+                Token::Text(text) if can_vary(text) && can_vary(view) => words += 1,
                 Token::Text(_) => return None,
             }
         }

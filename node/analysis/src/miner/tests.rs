@@ -41,7 +41,7 @@ fn variable_words_are_masked() {
         ),
         (
             &["10.0.0.1:8080 - - [14/Nov/2023:22:13:20 +0000] \"GET /x HTTP/1.1\" 200"],
-            &[("<_> - - [<_> <_>] \"GET /x HTTP/1.1\" <_>", 1)],
+            &[("<_> - - [<_> <_>] \"GET /x HTTP/1.1\" 200", 1)],
         ),
         (
             &[
@@ -57,6 +57,35 @@ fn variable_words_are_masked() {
         let expected: Vec<(String, u64)> = expected.iter().map(|(text, count)| ((*text).to_owned(), *count)).collect();
         assert_eq!(patterns(lines), expected, "{lines:?}");
     }
+}
+
+#[test]
+fn access_logs_have_one_pattern_for_each_status_and_none_for_a_browser() {
+    for format in [
+        r#"192.0.2.4 - - [25/Dec/2026:10:00:00 +0000] "GET /a HTTP/1.1" STATUS SIZE "REFERER" "AGENT""#,
+        r#"{"log":"192.0.2.4 - - [25/Dec/2026] \"GET /a HTTP/1.1\" STATUS SIZE \"REFERER\" \"AGENT\"\n"}"#,
+        r#"192.0.2.4 - - [25/Dec/2026] "\x16" STATUS SIZE "-" "-""#,
+        r#"[2026-12-25] "POST /a HTTP/2" STATUS UF 0 SIZE 2 - "192.0.2.4" "AGENT" "7f1c" "shop" "10.0.0.1:80""#,
+        r#"192.0.2.4:5 [25/Dec/2026] web shop/a 0/0/-1/1/1 STATUS SIZE - - ---- 1/1/0/0/0 0/0 "GET /""#,
+        r#"https 2026-12-25 app/shop/5 192.0.2.4:5 10.0.0.1:80 0.0 0.1 0.0 STATUS - 34 SIZE "GET / HTTP/2" "AGENT""#,
+        r#"[GIN] 2026/12/25 - 10:00:00 | STATUS | 1.2ms | 192.0.2.4 | GET "/a""#,
+        "2026-12-25 10:00:00 10.0.0.1 GET /a - SIZE - 192.0.2.4 Mozilla/5.0+(X11) - STATUS 0 0 15",
+        "GET /a STATUS SIZE",
+        r#"{"size":SIZE,"statusCode": STATUS,"headers":{"User-Agent":["AGENT"],"Referer":["REFERER"]}}"#,
+        r#"method=GET http.status_code=STATUS agent="AGENT" referer=REFERER size=SIZE"#,
+    ] {
+        let clients = [("Mozilla/5.0 (X11; Linux) é", "https://a/?b=c", "404"), ("curl/8", "-", "301")];
+        let parts = clients.map(|(agent, referer, size)| {
+            let line = format.replace("AGENT", agent).replace("REFERER", referer).replace("SIZE", size);
+            mine(&[&line.replace("STATUS", "200"), &line.replace("STATUS", "503")])
+        });
+        let found = Vec::from_iter(merged(parts.into()).into_iter().map(|found| found.pattern));
+        assert!(found.len() == 2 && found[0].replace("200", "503") == found[1], "{found:#?}");
+    }
+    for line in [r#"GET /a 500 "no disk""#, r#"agent="planner" referer= a"#, r#""GET /" 200 - "" "kube-probe/1.34""#] {
+        assert_eq!(patterns(&[line])[0].0, line);
+    }
+    assert_eq!(patterns(&["user_agent=curl a", "user_agent=\"b c\" a", "user_agent=GoogleHC/1.0 a"]).len(), 2);
 }
 
 #[test]
@@ -126,7 +155,7 @@ fn the_end_of_long_lines_is_masked() {
 
 proptest! {
     #[test]
-    fn every_line_is_counted(lines in vec("\\PC{0,30}", 0..40)) {
+    fn every_line_is_counted(lines in vec(r#"(\PC|GET / 200|referer|Mozilla/|[ =:"\\]){0,30}"#, 0..40)) {
         let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
         let seen = lines.iter().filter(|line| !line.trim().is_empty()).count() as u64;
         prop_assert_eq!(patterns(&lines).iter().map(|(_, count)| count).sum::<u64>(), seen);

@@ -1,6 +1,11 @@
 //! Splits a line into words and separators, and masks obvious variables with `<_>`.
 
+mod access;
+
 use serde::{Deserialize, Serialize};
+
+use access::Access;
+pub(super) use access::is_decisive;
 
 /// Represents any word.
 pub(super) const ANY: &str = "<_>";
@@ -60,13 +65,22 @@ impl Tokens {
     pub(super) fn read(&mut self, line: &str) {
         self.ends.clear();
         let bytes = line.as_bytes();
-        let mut at = 0;
+        let (mut at, mut access) = (0, Access::default());
         while at < bytes.len() {
             if self.ends.len() + 1 >= PIECES_MAX || at >= BYTES_MAX {
                 self.ends.push((bytes.len(), true));
                 return;
             }
             let start = at;
+            let value = at + usize::from(bytes[at] == b'=');
+            if (value > at || !is_separator(bytes[at]))
+                && let Some(len) = access.client_len(&bytes[..value], ahead(bytes, value))
+            {
+                self.ends.extend((value > at).then_some((value, false)));
+                at = line.ceil_char_boundary(value + len);
+                self.ends.push((at, true));
+                continue;
+            }
             if is_separator(bytes[at]) {
                 at += bytes[at..].iter().take_while(|byte| is_separator(**byte)).count();
                 if at - start > WORD_BYTES_MAX {
@@ -77,7 +91,9 @@ impl Tokens {
                 continue;
             }
             at = word_end(bytes, at);
-            let is_variable = at - start > WORD_BYTES_MAX || is_variable(&bytes[start..at]);
+            let word = &bytes[start..at];
+            let is_status = access.take(&bytes[..start], word, ahead(bytes, at));
+            let is_variable = !is_status && (word.len() > WORD_BYTES_MAX || is_variable(word));
             self.ends.push((at, is_variable));
         }
     }
@@ -91,6 +107,11 @@ impl Tokens {
             if *variable { ANY } else { text }
         })
     }
+}
+
+/// Returns at most [`BYTES_MAX`] bytes from `start` on.
+fn ahead(bytes: &[u8], start: usize) -> &[u8] {
+    &bytes[start..bytes.len().min(start + BYTES_MAX)]
 }
 
 /// Returns whether a token is a word.
