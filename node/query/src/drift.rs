@@ -5,7 +5,7 @@ use std::time::Duration;
 use logmesh_analysis::compare::{Choice, Drift, DriftOptions, LineSet, Outline, Profile, SetSize, Unmatched};
 use logmesh_api::baselines::Baseline;
 use logmesh_logql::{self as logql, Expr, MatchOp, QueryParams, QueryResult, parse_timestamp};
-use logmesh_protocol::query::{Claim, Completeness};
+use logmesh_protocol::query::{Claim, Completeness, Doubt};
 
 use super::completeness::require;
 use super::error::QueryError;
@@ -68,17 +68,24 @@ impl QueryService {
         set: &LineSet,
         (choice, each): (Choice, Option<String>),
     ) -> Result<(Profile, Vec<Outline>), QueryError> {
-        let (samples, completeness) =
+        let (samples, mut completeness) =
             self.sample(scope, [set, set].map(|set| choice.extracting(set.clone()))).await?.into_parts();
         require(&completeness, Claim::Representative)?;
         let read = self.run_blocking(move || Profile::of_selection(&samples, choice, each)).await?;
         let (mut profile, outlines) = read.map_err(QueryError::Invalid)?;
-        self.recount(scope, set, &mut profile.size).await?;
+        self.recount(scope, set, &mut profile.size, &mut completeness).await?;
         Ok((profile, outlines))
     }
 
     /// Corrects the size of a sampled set, which includes a line once for each node that has received it.
-    pub async fn recount(&self, scope: &Scope, set: &LineSet, size: &mut SetSize) -> Result<(), QueryError> {
+    /// If the count is incomplete, keeps the size and adds the reasons to the doubts of the `sample`.
+    pub async fn recount(
+        &self,
+        scope: &Scope,
+        set: &LineSet,
+        size: &mut SetSize,
+        sample: &mut Completeness,
+    ) -> Result<(), QueryError> {
         if size.lines == size.examined {
             return Ok(());
         }
@@ -87,8 +94,13 @@ impl QueryService {
         let params = QueryParams::instant(set.range.end.saturating_sub(Duration::from_nanos(1)));
         let (result, completeness) =
             self.evaluate(scope, &logql::parse(&count).map_err(QueryError::invalid)?, &params).await?;
-        if let QueryResult::Vector(sums) = result
-            && let Some(sum) = sums.first().filter(|_| completeness.supports(Claim::Acknowledged))
+        if !completeness.supports(Claim::Acknowledged) {
+            if sample.complete {
+                let reasons = completeness.objections(Claim::Acknowledged).join("; ");
+                sample.note_doubt(Doubt::DoubleWeight, format!("the totals may count lines twice: {reasons}"));
+            }
+        } else if let QueryResult::Vector(sums) = result
+            && let Some(sum) = sums.first()
         {
             size.lines = size.lines.min(sum.value as u64).max(size.examined);
         }

@@ -27,10 +27,10 @@ pub(in super::super) async fn compare(State(app): State<SharedApp>, request: Htt
     }
     let (sets, threshold) = (sets(&request)?, threshold(&request.params)?);
     let choice = read_choice(&request.params).0.without(by(&request.params)?.as_deref());
-    let (mut report, completeness) =
+    let (mut report, mut completeness) =
         app.queries.compare(&request.scope, sets.clone(), threshold, choice).await?.into_parts();
     for (set, size) in sets.iter().zip([&mut report.selection, &mut report.baseline]) {
-        app.queries.recount(&request.scope, set, size).await?;
+        app.queries.recount(&request.scope, set, size, &mut completeness).await?;
     }
     explain_empty_sets(&app, &request, &sets, &mut report).await?;
     [report.range, report.baseline_range] = sets.each_ref().map(|set| Some(period(set)));
@@ -49,10 +49,10 @@ async fn drift(app: &App, request: &ReadRequest) -> Result<Response, Refused> {
         None => sets(request).map(|[selection, baseline]| (selection, Against::Lines(baseline), None))?,
     };
     let earlier = if let Against::Lines(set) = &baseline { Some(set.clone()) } else { None };
-    let (mut drift, completeness) = app.queries.drift(scope, (selection.clone(), baseline), options).await?;
-    app.queries.recount(scope, &selection, &mut drift.report.selection).await?;
+    let (mut drift, mut completeness) = app.queries.drift(scope, (selection.clone(), baseline), options).await?;
+    app.queries.recount(scope, &selection, &mut drift.report.selection, &mut completeness).await?;
     if let Some(earlier) = &earlier {
-        app.queries.recount(scope, earlier, &mut drift.report.baseline).await?;
+        app.queries.recount(scope, earlier, &mut drift.report.baseline, &mut completeness).await?;
     }
     let of_saved =
         saved.as_ref().and_then(|about| Some(Period { start: about.start.clone()?, end: about.end.clone()? }));
