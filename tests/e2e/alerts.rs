@@ -8,6 +8,7 @@ mod editing;
 mod email;
 mod examples;
 mod gaps;
+pub(crate) mod kept;
 mod kills;
 mod kubernetes;
 mod load;

@@ -100,6 +100,7 @@ impl<'a> Turn<'a> {
 /// Returns the effect that a change would have, or why it would be refused.
 pub async fn preview(services: &Services, change: &Change, depth: Depth) -> Result<Effect, ChangeError> {
     change.check(services)?;
+    change.try_class(services).await?;
     effect::of(services, change, depth).await
 }
 

@@ -1,5 +1,7 @@
 //! Shows the shared state as objects, and compares it with those of files. It must never change an object or return a secret.
 
+pub mod batch;
+mod copies;
 pub mod owners;
 mod rehearsal;
 mod stored;
@@ -9,7 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_access::{Grant, Right};
-use logmesh_api::objects::{CONCEALED, Comparison, Deviation, Key, Kind, Object, RECEIVER_SECRETS, RULE_SECRETS};
+use logmesh_api::objects::{
+    CONCEALED, COPIES, Comparison, Deviation, Key, Kind, Object, RECEIVER_SECRETS, RULE_SECRETS,
+};
 use logmesh_intake::rules::{Definition, is_secret};
 use logmesh_protocol::replica::MemberStatus;
 use logmesh_query::saved_fields::SavedFields;
@@ -47,17 +51,23 @@ pub async fn agreed(services: &Services) -> Result<(Arc<PolicyTable>, Vec<String
 pub fn compare(services: &Services, table: &Arc<PolicyTable>, wanted: Vec<Object>) -> Comparison {
     let objects = all(services, table);
     let present = BTreeMap::from_iter(objects.iter().map(|object| (object.key.text(), object)));
-    let mut rehearsal = Rehearsal::new(table, services.deleted.borrow().masks.clone());
-    let (mut deviations, mut changed_fields) = (Vec::new(), Vec::new());
+    let (mut rehearsal, mut deviations, mut outdated) = (Rehearsal::new(services, table), Vec::new(), None);
     for (index, object) in wanted.into_iter().enumerate() {
-        let known = present.get(&object.key.text()).copied();
-        let used = changed_fields.iter().filter(|field| may_use(&object, field));
-        let used = used.map(|field| format!("saved field {}", field.name));
-        let fields = known.map(|known| Vec::from_iter(differing(known, object.clone()).into_iter().chain(used)));
+        let fields = present.get(&object.key.text()).map(|known| {
+            // The fields come first, so the rehearsal has them all.
+            let table = rehearsal.table();
+            let is_outdated = match object.key.kind {
+                Kind::Group => {
+                    outdated.get_or_insert_with(|| copies::outdated_groups(table)).contains(&object.key.text())
+                }
+                Kind::Rule => !object.content.contains_key("filter") && copies::is_outdated_rule(table, known),
+                _ => false,
+            };
+            Vec::from_iter(differing(known, object.clone()).into_iter().chain(is_outdated.then(|| COPIES.to_owned())))
+        });
         if fields.as_ref().is_some_and(Vec::is_empty) {
             continue;
         }
-        changed_fields.extend((object.key.kind == Kind::Field).then(|| object.key.clone()));
         let (filter, mistake) = match rehearsal.save(&object) {
             Ok(filter) => (filter, None),
             Err(why) => (None, Some(why)),
@@ -113,15 +123,6 @@ fn differing(known: &Object, mut wanted: Object) -> Vec<String> {
     };
     let names = BTreeSet::from_iter(known.content.keys().chain(wanted.content.keys()));
     names.into_iter().filter(|name| !is_kept(name)).cloned().collect()
-}
-
-/// Tells whether the words of a rule or a group name a saved field. Their translation has a copy of it.
-fn may_use(object: &Object, field: &Key) -> bool {
-    let rules = object.content.get("rules").and_then(Value::as_array).into_iter().flatten();
-    let texts = rules.flat_map(|rule| ["search", "by", "of"].map(|name| rule[name].as_str()));
-    let mut texts = texts.chain([object.text("words")]).flatten();
-    object.text("tenant").unwrap_or(&object.key.tenant) == field.tenant
-        && texts.any(|text| text.split(|it: char| !it.is_alphanumeric() && it != '_').any(|word| word == field.name))
 }
 
 /// Returns an object without its secrets, and without a filter that follows from its words.

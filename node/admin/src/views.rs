@@ -1,6 +1,7 @@
 //! Shared views, as rows of the policies. Releases without views pass these rows on unchanged.
 
 use logmesh_api::views::View;
+use logmesh_logql::is_same_selector;
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_runtime::policies::kinds::Kind;
 use logmesh_runtime::policies::slots::{Layout, Slots, Writer};
@@ -48,7 +49,7 @@ pub fn read_parameters(text: &str) -> String {
 /// Returns whether a token with `selector` sees what a token with the selector `author` has saved. A query can quote lines,
 /// so a token with a selector sees only what was saved with the same one.
 pub(crate) fn may_see(selector: Option<&str>, author: Option<&str>) -> bool {
-    selector.is_none() || selector == author
+    selector.is_none() || is_same_selector(selector, author)
 }
 
 const LAYOUT: Layout = Layout { kind: Kind::View, count: SLOTS, noun: "views" };

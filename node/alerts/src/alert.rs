@@ -20,6 +20,15 @@ pub struct GroupKey {
     pub(crate) name: String,
 }
 
+/// The numbers of rules of a tenant.
+#[derive(Default)]
+pub struct RuleCounts {
+    pub(crate) alerting: usize,
+    pub(crate) recording: usize,
+    /// The recording rules that need no receiver, because the mesh keeps their samples.
+    pub(crate) kept: usize,
+}
+
 /// The result of a rule's condition at one time.
 #[derive(Clone, Debug)]
 pub struct Observation {

@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use logmesh_api::alerts::groups::GroupSpec;
+use logmesh_logql::is_same_selector;
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_runtime::policies::kinds::Kind;
 use logmesh_runtime::policies::slots::{Layout, Slots, Writer, id_of};
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::alert::GroupKey;
+use super::rule::kept::KEEP;
 use super::rule::source;
 
 /// A group and its place.
@@ -76,7 +78,7 @@ impl StoredGroup {
     /// Returns whether a reader may see the group. Rules and alerts can quote lines, so a token with a selector sees
     /// only the groups that were saved with the same selector.
     pub fn is_visible(&self, tenants: &[String], selector: Option<&str>) -> bool {
-        tenants.contains(&self.tenant) && (selector.is_none() || self.selector.as_deref() == selector)
+        tenants.contains(&self.tenant) && (selector.is_none() || is_same_selector(self.selector.as_deref(), selector))
     }
 
     /// Returns a mark for the states of the group, which only its edits share.
@@ -116,6 +118,16 @@ impl StoredGroup {
         }
         if exceeds(replaced, (others.len(), bytes(&mut others.iter())), (SLOTS, MESH_BYTES_MAX)) {
             return Err(full("the mesh", SLOTS, MESH_BYTES_MAX));
+        }
+        let kept = |json: &str| json.matches(&format!("\"{KEEP}\":")).count();
+        if kept(&json) > replaced.filter(|row| row.owner == owner).map_or(0, |row| kept(row.json)) {
+            let all =
+                |rows: &mut dyn Iterator<Item = &Row<'_>>| rows.fold(kept(&json), |all, row| all + kept(row.json));
+            if all(&mut own()) > OWNER_KEPT_MAX || all(&mut others.iter()) > MESH_KEPT_MAX {
+                return Err(PolicyError::Refused(format!(
+                    "{noun} can keep the samples of {OWNER_KEPT_MAX} rules, and the mesh those of {MESH_KEPT_MAX}; remove some"
+                )));
+            }
         }
         slots.put(&id, format!("1 {id} {owner} {json}"), writer, |_| false)
     }
@@ -164,6 +176,10 @@ const TENANT_BYTES_MAX: usize = MESH_BYTES_MAX / 2;
 const TEAM_GROUPS_MAX: usize = 256;
 /// Maximum size of these groups.
 const TEAM_BYTES_MAX: usize = 1 << 20;
+/// Maximum rules with kept samples of a team, or of a tenant without its teams.
+const OWNER_KEPT_MAX: usize = 100;
+/// The same for all tenants. Each has a duty.
+const MESH_KEPT_MAX: usize = 1000;
 const ID_DIGITS: usize = 32;
 
 #[cfg(test)]

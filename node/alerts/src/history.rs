@@ -30,6 +30,8 @@ pub struct History {
 pub struct Wanted<'a> {
     /// The tenants and the selector of the reader. The empty tenant stands for the mesh.
     pub scope: Scope,
+    /// The selectors of the reader's groups, which can have its matchers in another order.
+    pub teams: BTreeSet<String>,
     /// The name of the rule, or `None` for all.
     pub rule: Option<&'a str>,
     /// The times of the events.
@@ -75,10 +77,10 @@ impl History {
 
 /// Returns the events that were recorded in a range, the newest first.
 pub async fn read(queries: &QueryService, wanted: Wanted<'_>) -> Result<(Vec<Event>, Completeness), QueryError> {
-    let Wanted { scope, rule, range, limit } = wanted;
+    let Wanted { scope, teams, rule, range, limit } = wanted;
     let is = |name: &str, value: &str| Matcher { name: name.to_owned(), op: MatchOp::Equal, value: value.to_owned() };
     let of_tenant = |tenant: &String| match &scope.owner {
-        Some(selector) => id_of(tenant, Some(selector), ""),
+        Some(own) => Vec::from_iter(teams.iter().chain([own]).map(|team| id_of(tenant, Some(team), ""))).join("|"),
         None => regex::escape(tenant_name(tenant)),
     };
     let name = if scope.owner.is_some() { "owner" } else { "tenant" };

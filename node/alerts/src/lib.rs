@@ -6,6 +6,7 @@ mod condition;
 pub mod duties;
 pub mod groups;
 pub mod history;
+pub mod kept;
 mod matchers;
 mod message;
 mod notifier;
@@ -28,6 +29,8 @@ pub use ruler::Ruler;
 pub struct Alerts {
     /// Decides which groups this node evaluates.
     pub duties: Arc<Duties>,
+    /// Stores and reads the samples that the mesh keeps.
+    pub keeper: Arc<kept::Keeper>,
     /// Sends alerts and samples.
     pub notifier: Arc<Notifier>,
     /// Evaluates the groups.

@@ -138,7 +138,7 @@ impl<'a> Replay<'a> {
 }
 
 /// Returns for each time the series that have a point at it.
-fn by_time(series: Vec<SeriesPoints>, times: Times) -> impl Iterator<Item = Vec<Observed>> {
+pub(crate) fn by_time(series: Vec<SeriesPoints>, times: Times) -> impl Iterator<Item = Vec<Observed>> {
     let mut series: Vec<_> = series.into_iter().map(|one| (one.labels, one.points.into_iter().peekable())).collect();
     times.iter().map(move |at| {
         let present = series.iter_mut().filter_map(|(labels, points)| {

@@ -27,6 +27,7 @@ use self::secrets::Secrets;
 use self::smtp::{MAIL_TIME_MAX, Mailer};
 use super::alert::Pairs;
 use super::matchers::Matchers;
+use super::rule::Rule;
 
 /// A valid receiver.
 pub struct Receiver {
@@ -144,9 +145,9 @@ impl Receiver {
         self.matchers.as_ref().is_none_or(|matchers| matchers.matches(labels))
     }
 
-    /// Like [`Receiver::takes_labels`], but returns `None` if that depends on a label whose value is not known.
-    pub(crate) fn decide<'a>(&self, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<bool> {
-        self.matchers.as_ref().map_or(Some(true), |matchers| matchers.decide(value_of))
+    /// Tells whether the receiver gets all alerts of a rule, or none. Returns `None` if that depends on the alert.
+    pub(crate) fn takes_rule(&self, tenant: &str, rule: &Rule) -> Option<bool> {
+        self.matchers.as_ref().map_or(Some(true), |matchers| rule.decide(tenant, matchers))
     }
 
     /// Returns the time after which a delivery has failed, unless its client ends it in time. That of SMTP limits only
@@ -237,6 +238,13 @@ pub fn put(
 /// Returns whether the last release ignores receivers of this kind.
 pub fn is_new_kind(kind: &Kind) -> bool {
     matches!(kind, Kind::Email | Kind::PagerDuty)
+}
+
+/// Refuses while a member would evaluate rules without sending their alerts to such a receiver.
+pub fn check_releases(seen: &Seen, kind: &Kind) -> Result<(), String> {
+    let Some(node) = unable_nodes(seen).into_iter().find(|_| is_new_kind(kind)) else { return Ok(()) };
+    let (name, kind) = (seen.called(node), kind.word());
+    Err(format!("the member {name} runs a release that cannot send to the kind {kind}; upgrade it first"))
 }
 
 /// Returns the live members that cannot send to the [new kinds](is_new_kind).

@@ -3,6 +3,7 @@
 mod absence;
 mod compile;
 pub mod file;
+pub(crate) mod kept;
 mod labels;
 pub mod source;
 pub mod team;

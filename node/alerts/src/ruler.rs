@@ -39,10 +39,11 @@ use self::evaluation::Evaluation;
 pub use self::memory::without_erased;
 use self::memory::{GroupState, RuleMemory};
 pub(crate) use self::ports::{Queries, Receivers};
-use super::alert::{Alert, Notice};
+use super::alert::{Alert, Notice, RuleCounts};
 use super::duties::{Duties, Evaluate, Turn};
 use super::history::History;
 use super::rule::Group;
+use super::rule::kept::is_kept;
 
 /// Evaluates the groups that are this node's duty.
 pub struct Ruler {
@@ -138,13 +139,19 @@ impl Ruler {
         self.catalog().get(id)
     }
 
-    /// Returns the numbers of alerting and recording rules of each tenant.
-    pub fn rule_counts(&self) -> BTreeMap<String, (usize, usize)> {
-        let mut counts = BTreeMap::<String, (usize, usize)>::new();
+    /// Returns the groups of all tenants that have a rule whose samples are kept.
+    pub(crate) fn keeping(&self) -> Vec<Arc<Loaded>> {
+        self.catalog().all().filter(|group| group.stored.spec.rules.iter().any(is_kept)).cloned().collect()
+    }
+
+    /// Returns the numbers of rules of each tenant.
+    pub fn rule_counts(&self) -> BTreeMap<String, RuleCounts> {
+        let mut counts = BTreeMap::<String, RuleCounts>::new();
         for stored in self.catalog().all().map(|group| &group.stored).filter(|stored| !stored.tenant.is_empty()) {
-            let (alerting, recording) = counts.entry(stored.tenant.clone()).or_default();
+            let RuleCounts { alerting, recording, kept } = counts.entry(stored.tenant.clone()).or_default();
             let alerts = stored.spec.rules.iter().filter(|rule| rule.alert.is_some()).count();
             (*alerting, *recording) = (*alerting + alerts, *recording + stored.spec.rules.len() - alerts);
+            *kept += stored.spec.rules.iter().filter(|rule| is_kept(rule)).count();
         }
         counts
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_api::alerts::silences::{NewSilence, Silence};
-use logmesh_logql::parse_timestamp;
+use logmesh_logql::{is_same_selector, parse_timestamp};
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::rfc3339;
@@ -16,7 +16,6 @@ use logmesh_runtime::policies::{PolicyError, PolicyTable};
 
 use super::alert::{Notice, Pairs};
 use super::matchers::Matchers;
-use super::message::outgoing;
 use super::rule::Rule;
 use super::ruler::Loaded;
 
@@ -49,7 +48,10 @@ impl Silences {
         let applies = |Compiled { silence, until, .. }: &Compiled| {
             let tenant = &notice.group.tenant;
             let is_tenant = if tenant.is_empty() { silence.covers_mesh } else { silence.tenant == *tenant };
-            is_tenant && now < *until && (silence.selector.is_none() || silence.selector == notice.selector)
+            is_tenant
+                && now < *until
+                && (silence.selector.is_none()
+                    || is_same_selector(silence.selector.as_deref(), notice.selector.as_deref()))
         };
         let applying: Vec<_> = self.0.iter().filter(|compiled| applies(compiled)).collect();
         move |labels| applying.iter().any(|compiled| compiled.matchers.matches(labels))
@@ -75,11 +77,7 @@ pub fn define(new: &NewSilence, owner: Silence, now: Timestamp) -> Result<Silenc
 /// Returns whether a silence can match an alert of these groups.
 pub async fn may_match(silence: &Silence, groups: &[Arc<Loaded>]) -> bool {
     let Ok(matchers) = Matchers::parse(&silence.matchers) else { return false };
-    let may_match = |rule: &Rule| {
-        let known = outgoing::labels(rule.fixed_labels(), &silence.tenant);
-        let value_of = |name: &str| known.get(name).map(String::as_str).or((!rule.may_vary(name)).then_some(""));
-        rule.is_alert && matchers.decide(value_of) != Some(false)
-    };
+    let may_match = |rule: &Rule| rule.is_alert && rule.decide(&silence.tenant, &matchers) != Some(false);
     for group in groups {
         if group.compiled().await.ok().is_none_or(|group| group.rules.iter().any(may_match)) {
             return true;

@@ -108,6 +108,33 @@ pub struct Ownership {
     pub release_others: bool,
 }
 
+/// The body of a `POST` to [`BATCH_PATH`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "ObjectBatch")]
+pub struct Batch {
+    /// Fields, groups, dashboards and views. Groups use only the fields of earlier requests.
+    pub objects: Vec<Object>,
+    /// Whether they are removed instead of saved.
+    #[serde(default)]
+    pub remove: bool,
+}
+
+/// The answer of [`BATCH_PATH`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BatchProgress {
+    /// The number of objects, from the first, that were saved or removed. Send the others again.
+    pub done: usize,
+}
+
+impl Kind {
+    /// Tells whether a [`Batch`] takes this kind.
+    pub fn is_batched(&self) -> bool {
+        matches!(self, Self::Field | Self::Group | Self::Dashboard | Self::View)
+    }
+}
+
 impl Key {
     /// Returns a key with these parts.
     pub fn new(kind: Kind, tenant: &str, scope: &str, name: &str) -> Self {
@@ -157,6 +184,8 @@ pub fn read_owner(name: &str) -> Result<String, String> {
 
 /// Stands for a secret that the mesh has.
 pub const CONCEALED: Value = Value::Bool(true);
+/// The entry of [`Deviation::fields`] for an outdated copy of a saved field.
+pub const COPIES: &str = "saved fields";
 /// The fields of a receiver that no answer has.
 pub const RECEIVER_SECRETS: &[&str] = &["url", "headers", "routing_key"];
 /// The same for a rule whose name begins with `secret`.
@@ -170,3 +199,7 @@ const OWNER_BYTES_MAX: usize = 128;
 pub const COMPARE_PATH: &str = "/logmesh/v1/objects/compare";
 /// The route that lists and changes the owners of objects.
 pub const OWNERS_PATH: &str = "/logmesh/v1/objects/owners";
+/// The route that saves or removes many objects with one change.
+pub const BATCH_PATH: &str = "/logmesh/v1/objects/batch";
+/// Maximum objects of a batch that a node takes at once. The work for each grows with the number of its kind.
+pub const BATCH_OBJECTS_MAX: usize = 512;

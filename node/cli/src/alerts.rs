@@ -13,7 +13,6 @@ mod trial;
 use clap::{Args, Subcommand};
 
 pub(super) use self::files::{namespace_of, read_bytes};
-pub(super) use self::place::path_of;
 use super::{Exit, Failure};
 
 /// Manages alerts.

@@ -14,7 +14,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
-use logmesh_api::objects::{Comparison, Key, Kind, Object, RECEIVER_SECRETS, RULE_SECRETS, read_owner};
+use logmesh_api::objects::{COPIES, Comparison, Key, Kind, Object, RECEIVER_SECRETS, RULE_SECRETS, read_owner};
 use logmesh_intake::rules::is_secret;
 
 use self::files::{Reading, Wanted};
@@ -63,24 +63,34 @@ impl Apply {
         }
         let tenant = self.tenant.clone().or_else(|| std::env::var("LOGMESH_TENANT").ok());
         let reading = Reading { tenant: tenant.as_deref().unwrap_or("default"), prunes: self.prune, resolves: true };
-        let wanted = reading.directory(&self.directory)?;
-        let before = remote.compare(&wanted)?;
-        let plan = Plan::new(&remote, &self.terms(), &wanted, &before)?;
+        self.apply(&remote, &reading.directory(&self.directory)?)
+    }
+
+    fn apply(&self, remote: &Remote, wanted: &[Wanted]) -> Result<Exit, Failure> {
+        let before = remote.compare(wanted)?;
+        let plan = Plan::new(remote, &self.terms(), wanted, &before)?;
         plan.print();
         if self.check {
-            return Ok(self.conclude(&wanted, &before));
+            return Ok(self.conclude(wanted, &before));
         }
         let question = format!("Make these changes {}?", crate::scope::nodes());
         let goes_on = if plan.is_harmful() { self.consent.is_explicit(&question) } else { self.consent.is_given(None) };
         if !goes_on? {
             return Ok(Exit::Done);
         }
-        let after = self.perform(&remote, &plan, &wanted, &before).inspect_err(|_| warn(INTERRUPTED))?;
+        let after = self.perform(remote, &plan, wanted, &before).inspect_err(|_| warn(INTERRUPTED))?;
+        // The copies of a field become outdated only when it is pruned.
+        let was_pruned =
+            |it: &Object| it.key.kind == Kind::Field && after.objects.iter().all(|left| left.key != it.key);
+        if !after.deviations.is_empty() && plan.removals.iter().any(|step| was_pruned(&step.object)) {
+            say("the changes above are made; another round follows for the copies of the removed fields\n");
+            return self.apply(remote, wanted).inspect_err(|_| warn(INTERRUPTED));
+        }
         for deviation in after.deviations.iter().filter_map(|deviation| wanted.get(deviation.index)) {
             warn(&deviation.about("it still differs; another client may have changed it"));
         }
-        self.conclude(&wanted, &after);
-        let is_unpruned = self.prune && !self.terms().leftovers(&wanted, &after).is_empty();
+        self.conclude(wanted, &after);
+        let is_unpruned = self.prune && !self.terms().leftovers(wanted, &after).is_empty();
         if after.deviations.is_empty() && self.prune && !after.doubts.is_empty() {
             warn("pruning needs all members; run this again when they are back");
             return Ok(Exit::Incomplete);
@@ -150,7 +160,11 @@ impl Apply {
         }
         export::write(&self.directory, &objects)?;
         let written = Reading { tenant: "default", prunes: true, resolves: false }.directory(&self.directory)?;
-        let deviations = remote.compare(&written)?.deviations;
+        let (outdated, deviations): (Vec<_>, Vec<_>) =
+            remote.compare(&written)?.deviations.into_iter().partition(|it| it.fields == [COPIES]);
+        for group in outdated.iter().filter_map(|deviation| written.get(deviation.index)) {
+            warn(&group.about("its saved fields have changed since it was saved; applying the file renews them"));
+        }
         let differing = deviations.iter().filter_map(|deviation| written.get(deviation.index));
         refuse(&Vec::from_iter(differing.map(|it| it.about("the file differs from the mesh; export again"))))?;
         doubts.iter().for_each(|doubt| warn(&printable(&format!("{doubt}, so the files may lack its changes"))));

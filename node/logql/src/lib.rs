@@ -56,8 +56,8 @@ pub use focus::{Focus, Focused};
 pub use groups::{GroupsPart, Pass, limit_threads};
 pub use lexer::{skip_blank, token_len};
 pub use parser::{
-    NESTING_MAX, QUERY_BYTES_MAX, REGEXES_MAX, RegexAllowance, TERMS_MAX, parse, parse_quantity, parse_request,
-    parse_selector, parse_stored_selector, with_lower_keywords,
+    NESTING_MAX, QUERY_BYTES_MAX, REGEXES_MAX, RegexAllowance, TERMS_MAX, is_same_selector, parse, parse_quantity,
+    parse_request, parse_selector, parse_stored_selector, with_lower_keywords,
 };
 pub use partial::{Entry, Pane, Partial, SeriesPart};
 pub use phrase::Phrase;

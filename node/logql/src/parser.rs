@@ -114,6 +114,17 @@ pub fn parse_stored_selector(text: &str) -> Result<Selector, ParseError> {
     parser.expect_end().map(|()| selector)
 }
 
+/// Tells whether two printed selectors differ at most in the order of their matchers, or are both missing.
+pub fn is_same_selector(one: Option<&str>, other: Option<&str>) -> bool {
+    let sorted = |text: Option<&str>| {
+        let mut matchers = parse_stored_selector(text?).ok()?.matchers;
+        matchers.sort_by_cached_key(ToString::to_string);
+        Some(matchers)
+    };
+    one == other
+        || (one.map(str::len) == other.map(str::len) && sorted(one).is_some_and(|one| Some(one) == sorted(other)))
+}
+
 /// Parses a number, a duration or a size, as in a label filter. Returns `None` for any other text.
 pub fn parse_quantity(text: &str) -> Option<Quantity> {
     let size = text.strip_prefix('-').unwrap_or(text);

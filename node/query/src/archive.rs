@@ -151,9 +151,8 @@ impl Archive {
         Ok(self.bucket.get_or_init(|| opened).clone())
     }
 
-    /// Makes an empty location the archive of this mesh, unless it is already. Once the mesh relies on an archive, a
-    /// location without the marker is refused: it would hide the real one.
-    pub async fn claim(&self, mesh: &Mesh) -> Result<(), ArchiveError> {
+    /// Tells whether [`Archive::claim`] would mark the location, or why it would refuse it. Writes nothing.
+    pub async fn needs_claim(&self, mesh: &Mesh) -> Result<bool, ArchiveError> {
         let is_relied_on = mesh.ask(|replica, _| {
             let has_term = Definitions::of(replica.policies()).iter().any(|(_, class)| class.wanted.archive.is_some());
             has_term || replica.archive_status().is_needed
@@ -161,13 +160,22 @@ impl Archive {
         let may_begin = !is_relied_on.await.ok_or(PolicyError::Stopping)? || self.id().is_none();
         match self.open().await {
             Err(ArchiveError::Unmarked { .. }) if may_begin => {}
-            other => return other.map(drop),
+            other => return other.map(|_| false),
         }
-        let bucket = self.bucket()?.with_patience(Patience::QUICK);
-        bucket.create().await?;
-        if has_content(&bucket).await? {
-            return Err(ArchiveError::Occupied(self.location.clone()));
+        match has_content(&self.bucket()?.with_patience(Patience::QUICK)).await {
+            Ok(true) => Err(ArchiveError::Occupied(self.location.clone())),
+            Ok(false) | Err(BucketError::NoLocation(_)) => Ok(true),
+            Err(error) => Err(error.into()),
         }
+    }
+
+    /// Makes an empty location the archive of this mesh, unless it is already. Once the mesh relies on an archive, a
+    /// location without the marker is refused: it would hide the real one.
+    pub async fn claim(&self, mesh: &Mesh) -> Result<(), ArchiveError> {
+        if !self.needs_claim(mesh).await? {
+            return Ok(());
+        }
+        self.bucket()?.with_patience(Patience::QUICK).create().await?;
         // The policies come first. A marker without them would count as that of another mesh.
         let own = self.id().filter(|id| Role::of(id) == Role::Owner);
         let id = own.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));

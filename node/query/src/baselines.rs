@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use data_encoding::BASE64;
 use logmesh_analysis::compare::Profile;
 use logmesh_api::baselines::Baseline;
+use logmesh_logql::is_same_selector;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::Now;
@@ -206,7 +207,7 @@ pub fn label(about: &Baseline) -> String {
 
 /// Returns whether a token with `selector` may use a baseline. It has values of lines, so the selectors must be equal.
 pub fn is_visible(about: &Baseline, selector: Option<&str>) -> bool {
-    selector.is_none() || about.selector.as_deref() == selector
+    selector.is_none() || is_same_selector(about.selector.as_deref(), selector)
 }
 
 const LAYOUT: Layout = Layout { kind: Kind::Baseline, count: SLOTS, noun: "baselines" };

@@ -133,11 +133,19 @@ impl Masks {
     }
 
     /// Returns the deletions that may cover some of these records, and whether the erasure of each is ordered.
-    pub(super) fn covering(&self, quoted: &Quoted) -> Vec<(DeletionId, bool)> {
+    pub fn covering(&self, quoted: &Quoted) -> Vec<(DeletionId, bool)> {
         let rules = self.tenants.get(&quoted.tenant).into_iter().flat_map(|rules| rules.iter());
         let then = rules.filter(|rule| rule.time.overlaps(quoted.first, quoted.last));
         let covering = then.filter(|rule| quoted.streams.iter().any(|labels| rule.may_match(labels)));
         covering.map(|rule| (rule.id, self.erasures.contains_key(&rule.id))).collect()
+    }
+
+    /// Returns whether a deletion that can still be cancelled may hide some of these records.
+    pub fn hides_for_now(&self, quoted: &Quoted) -> bool {
+        let rules = self.tenants.get(&quoted.tenant).into_iter().flat_map(|rules| rules.iter());
+        let mut open =
+            rules.filter(|rule| !self.erasures.contains_key(&rule.id) && rule.time.overlaps(quoted.first, quoted.last));
+        open.any(|rule| rule.text().is_some() || quoted.streams.iter().any(|labels| rule.may_match(labels)))
     }
 
     /// Returns whether text from these records may be that of an erased one.

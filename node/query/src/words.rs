@@ -82,9 +82,7 @@ impl<'a> WordSearch<'a> {
 
     /// Returns the query for a text.
     pub async fn translate(mut self, text: &str) -> Result<Translation, QueryError> {
-        if self.fields.len() > FIELDS_MAX {
-            return Err(QueryError::invalid(format!("a search can ask for at most {FIELDS_MAX} further fields")));
-        }
+        self.check_fields()?;
         let words = self.read(text).await?;
         self.notes.extend(dialects::hint(text, &self.within));
         let query = self.query_with(&words, &self.fields)?;
@@ -93,6 +91,20 @@ impl<'a> WordSearch<'a> {
             self.notes.extend(self.about_older_nodes().map(str::to_owned));
         }
         Ok(Translation { query: query.to_string(), is_logql: false, highlights: words.highlights(), notes: self.notes })
+    }
+
+    /// Returns the likely query for a text if the `saved` fields replaced the present ones. It reads no logs.
+    pub fn guess(mut self, text: &str, saved: Vec<Capture>) -> Result<String, QueryError> {
+        self.check_fields()?;
+        self.saved = saved;
+        Ok(self.query_with(&Words::read(text).map_err(QueryError::invalid)?, &self.fields)?.to_string())
+    }
+
+    fn check_fields(&self) -> Result<(), QueryError> {
+        if self.fields.len() > FIELDS_MAX {
+            return Err(QueryError::invalid(format!("a search can ask for at most {FIELDS_MAX} further fields")));
+        }
+        Ok(())
     }
 
     fn query(&self, words: &Words) -> Result<LogExpr, QueryError> {

@@ -9,7 +9,7 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use logmesh_access::{Grant, Right, Tenants};
-use logmesh_logql::parse_stored_selector;
+use logmesh_logql::{is_same_selector, parse_stored_selector};
 use logmesh_query::Scope;
 use logmesh_runtime::config::check_tenant;
 use logmesh_runtime::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
@@ -54,9 +54,11 @@ impl Caller {
     pub(super) fn for_team(self, team: Option<&str>) -> Result<Self, Refused> {
         let Some(team) = team.map(parse_stored_selector) else { return Ok(self) };
         let selector = Some(team.map_err(|error| Refused::bad_request(format!("team: {error}")))?.to_string());
-        if !self.grant.has(Right::Admin) && self.grant.selector != selector {
+        if !self.grant.has(Right::Admin) && !is_same_selector(self.grant.selector.as_deref(), selector.as_deref()) {
             return Err(Refused::new(StatusCode::FORBIDDEN, "only an admin can save for another team"));
         }
+        // Each order of the matchers has its own quotas, so a token keeps its own.
+        let selector = self.grant.selector.clone().or(selector);
         Ok(Self { grant: Arc::new(Grant { selector, ..Grant::clone(&self.grant) }), ..self })
     }
 

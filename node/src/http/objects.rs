@@ -1,17 +1,23 @@
-//! `/logmesh/v1/objects/…`: compares the objects of files with the mesh, and keeps their owners.
+//! `/logmesh/v1/objects/…`: compares the objects of files with the mesh, changes them, and keeps their owners.
+
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
-use logmesh_admin::objects::{self, owners};
-use logmesh_api::objects::{Comparison, Kind, OBJECTS_BYTES_MAX, OBJECTS_MAX, Object, Ownership, read_owner};
+use logmesh_admin::objects::{self, batch, owners};
+use logmesh_api::objects::{
+    BATCH_OBJECTS_MAX, Batch, BatchProgress, Comparison, Kind, OBJECTS_BYTES_MAX, OBJECTS_MAX, Object, Ownership,
+    read_owner,
+};
 use serde::de::DeserializeOwned;
 
+use super::audit;
 use super::body::read_form;
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
-use super::ruler::with_real_tenant;
+use super::ruler::{range_of_words, with_real_tenant};
 use super::sorted_json::SortedJson;
 use crate::app::SharedApp;
 
@@ -31,6 +37,42 @@ pub(super) async fn compare(
     let ((table, doubts), services) = (objects::agreed(&app).await?, app.services.clone());
     let comparison = app.queries.run_blocking(move || objects::compare(&services, &table, wanted)).await?;
     Ok(SortedJson(Comparison { doubts, ..comparison }))
+}
+
+/// `POST /logmesh/v1/objects/batch`. Takes the objects that fit into one message and one record of the audit trail.
+pub(super) async fn change(
+    State(app): State<SharedApp>,
+    caller: Caller,
+    body: Body,
+) -> Result<SortedJson<BatchProgress>, Refused> {
+    let Batch { objects: all, remove } = read(body, |batch: &Batch| batch.objects.len()).await?;
+    app.queries.refuse_while_looking()?;
+    if !all.iter().all(|object| object.key.kind.is_batched()) {
+        return Err(Refused::bad_request("a batch takes only fields, groups, dashboards and views"));
+    }
+    let (began, mut objects, mut bytes) = (Instant::now(), Vec::new(), 0);
+    let mut audited = Params::default().with("remove", &remove.to_string());
+    for mut object in all.into_iter().take(BATCH_OBJECTS_MAX) {
+        let name = object.key.to_string();
+        if !remove {
+            let range = range_of_words(&app, &Params::default(), std::slice::from_ref(&object.key.tenant))?;
+            let prepared = batch::prepare(&app, object, range).await.map_err(Refused::from);
+            object = prepared.map_err(|refused| Refused::new(refused.status(), format!("{name}: {refused}")))?;
+            bytes += serde_json::json!(object.content).to_string().len();
+        }
+        if !remove && object.key.kind == Kind::Group {
+            audited = audit::with_group(audited, &object.read().map_err(Refused::bad_request)?);
+        }
+        (audited, bytes) = (audited.with("object", &name), bytes + name.len());
+        objects.push(object);
+        if bytes >= BATCH_BYTES || began.elapsed() >= BATCH_TIME {
+            break;
+        }
+    }
+    audit::record_queries(&app, &caller, &audited)?;
+    let (done, author) = (objects.len(), app.auth.as_ref().map(|_| caller.grant().name.clone()));
+    batch::commit(&app.services, Batch { objects, remove }, author).await?;
+    Ok(SortedJson(BatchProgress { done }))
 }
 
 /// `GET /logmesh/v1/objects/owners`
@@ -59,3 +101,8 @@ async fn read<T: DeserializeOwned>(body: Body, count: fn(&T) -> usize) -> Result
     }
     Ok(read)
 }
+
+/// The size after which a batch takes no further object. With one more group, it still fits into a record of the audit trail.
+const BATCH_BYTES: usize = 160 << 10;
+/// The time after which it takes none. With one more translation, it ends before a command stops waiting.
+const BATCH_TIME: Duration = Duration::from_secs(10);

@@ -18,6 +18,7 @@ pub(super) mod quality;
 pub(super) mod queries;
 mod ranges;
 mod request;
+pub(super) mod samples;
 pub(super) mod search;
 mod slices;
 mod stats;

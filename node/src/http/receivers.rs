@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use logmesh_alerts::receivers::{self, PREFIX, Receiver, ReceiverError, check_name};
 use logmesh_alerts::rule::Group;
-use logmesh_api::alerts::receivers::{Delivery, Kind, ListedReceiver, NewReceiver, Recipients, Trial};
+use logmesh_api::alerts::receivers::{Delivery, ListedReceiver, NewReceiver, Recipients, Trial};
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::Now;
 use logmesh_runtime::clock::Clock;
@@ -32,7 +32,8 @@ pub(super) async fn add(
     let read = read_receiver(&uri, body).await;
     caller.audit(&read.as_ref().map_or_else(|_| Params::default(), |(_, listed, _)| audited(listed)));
     let (definition, listed, may_replace) = read?;
-    refuse_older_members(&app, &listed.kind)?;
+    receivers::check_releases(&app.seen.borrow(), &listed.kind)
+        .map_err(|why| Refused::new(StatusCode::CONFLICT, why))?;
     let row =
         move |replica: &Replica, now: Now| receivers::put(replica.policies(), definition, may_replace, now.timestamp);
     app.policies.change(row).await?;
@@ -101,17 +102,6 @@ async fn read_receiver(uri: &Uri, body: Body) -> Result<(NewReceiver, ListedRece
     })?;
     let listed = Receiver::new(&definition, Clock::timestamp()).map_err(Refused::bad_request)?.listed();
     Ok((definition, listed, Params::read_known(uri, &["replace"])?.flag("replace")?))
-}
-
-/// Refuses while a member would evaluate rules without sending their alerts to such a receiver.
-fn refuse_older_members(app: &App, kind: &Kind) -> Result<(), Refused> {
-    let seen = app.seen.borrow();
-    let Some(node) = receivers::unable_nodes(&seen).into_iter().find(|_| receivers::is_new_kind(kind)) else {
-        return Ok(());
-    };
-    let (name, kind) = (seen.called(node), kind.word());
-    let sentence = format!("the member {name} runs a release that cannot send to the kind {kind}; upgrade it first");
-    Err(Refused::new(StatusCode::CONFLICT, sentence))
 }
 
 fn audited(listed: &ListedReceiver) -> Params {

@@ -23,6 +23,7 @@ use logmesh_api::alerts::groups::{AS_WRITTEN, GROUPS_PATH, GroupSpec, to_yaml};
 use logmesh_api::alerts::states::RULES_PATH;
 use logmesh_logql::{self as logql, QueryParams};
 use logmesh_protocol::replica::Replica;
+use logmesh_protocol::time::TimeRange;
 use logmesh_query::{Scope, result_len};
 use logmesh_runtime::clock::Clock;
 use serde_json::json;
@@ -116,9 +117,7 @@ async fn save(
     set_owner(&mut group.spec, caller.grant(), known.as_ref())?;
     let scope = Scope::new(vec![place.tenant.clone()], group.spec.owner().cloned());
     let earlier = known.as_ref().filter(|known| is_edit && known.selector == scope.selector).map(|known| &known.spec);
-    let mut range = params.range(Clock::timestamp(), WORDS_SINCE)?;
-    let length_max = app.limiter.readers(&scope.tenants).range_within(WORDS_RANGE_MAX);
-    range.start = range.start.max(range.end.saturating_sub(length_max));
+    let range = range_of_words(&app, &params, &scope.tenants)?;
     let spec = Translator { queries: &app.queries, scope: &scope, range, earlier }.translate(group).await?.spec;
     audit::record_queries(&app, &caller, &audit::with_group(Params::default(), &spec))?;
     // A translation takes too long to hold the turn, so the conditions are checked again.
@@ -128,6 +127,13 @@ async fn save(
     let tag = tag_of(&group);
     app.policies.save(app.node, move |table, writer| group.put(table, writer)).await?;
     Ok((tag, accepted()).into_response())
+}
+
+/// Returns the time whose lines decide about rare readings of words.
+pub(super) fn range_of_words(app: &App, params: &Params, tenants: &[String]) -> Result<TimeRange, Refused> {
+    let TimeRange { start, end } = params.range(Clock::timestamp(), WORDS_SINCE)?;
+    let length_max = app.limiter.readers(tenants).range_within(WORDS_RANGE_MAX);
+    Ok(TimeRange { start: start.max(end.saturating_sub(length_max)), end })
 }
 
 /// Returns the group with the names of `new`. Refuses if the caller or its headers do not allow replacing it.
@@ -165,11 +171,13 @@ fn keep_unseen(spec: &mut GroupSpec, known: &StoredGroup, is_edit: bool) {
 
 /// Limits a group to the selector of its token. A rule carries text past selectors, so only an admin chooses another.
 fn set_owner(spec: &mut GroupSpec, grant: &Grant, known: Option<&StoredGroup>) -> Result<(), Refused> {
-    let allowed = [grant.selector.as_ref(), known.and_then(|known| known.selector.as_ref())];
-    if spec.owner().is_none() {
-        spec.selector.clone_from(&grant.selector);
-    } else if !grant.has(Right::Admin) && !allowed.contains(&spec.owner()) {
-        return Err(Refused::new(StatusCode::FORBIDDEN, "only an admin can give rules to a team"));
+    // Each order of the matchers has its own states and quotas, so a token keeps that of the group, or else its own.
+    let allowed = known.and_then(|known| known.selector.as_deref()).or(grant.selector.as_deref());
+    match spec.team.as_mut().or(spec.selector.as_mut()) {
+        None => spec.selector = allowed.filter(|_| grant.selector.is_some()).map(str::to_owned),
+        Some(_) if grant.has(Right::Admin) => {}
+        Some(owner) if logql::is_same_selector(allowed, Some(owner)) => allowed.unwrap_or_default().clone_into(owner),
+        Some(_) => return Err(Refused::new(StatusCode::FORBIDDEN, "only an admin can give rules to a team")),
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ use axum::http::{StatusCode, Uri};
 use logmesh_access::Right;
 use logmesh_alerts::silences;
 use logmesh_api::alerts::silences::{NewSilence, Silence};
+use logmesh_logql::is_same_selector;
 use logmesh_protocol::replica::Replica;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::policies::slots::Writer;
@@ -32,10 +33,17 @@ pub(super) async fn add(
     let new: NewSilence = serde_json::from_slice(&body::read_form(body, BODY_BYTES_MAX).await?)
         .map_err(|error| Refused::bad_request(format!("send JSON with matchers, duration and comment: {error}")))?;
     let (tenant, grant) = (caller.writable_tenant()?, caller.grant());
+    // Older releases compare the selectors of a silence and a group as texts.
+    let as_in_groups = |team: &String| {
+        let groups = app.alerts.ruler.groups(std::slice::from_ref(&tenant), Some(team));
+        let others = groups.iter().filter_map(|group| group.stored.selector.as_ref());
+        others.min_by_key(|other| *other != team).unwrap_or(team).clone()
+    };
+    let selector = grant.selector.as_ref().map(as_in_groups);
     let owner = Silence {
         covers_mesh: tenant == "default" && grant.has(Right::Admin),
         tenant,
-        selector: grant.selector.clone(),
+        selector,
         author: app.auth.as_ref().map(|_| grant.name.clone()),
         ..Silence::default()
     };
@@ -86,7 +94,10 @@ fn visible(app: &App, caller: &Caller) -> Result<Vec<Silence>, Refused> {
     // All tokens can name the tenant of the events, and older releases have accepted silences there.
     tenants.retain(|tenant| caller.grant().has(Right::Admin) || !RESERVED_TENANTS.contains(&tenant.as_str()));
     let mut all = silences::in_force(&app.policies.table(), Clock::timestamp());
-    all.retain(|silence| tenants.contains(&silence.tenant) && (selector.is_none() || silence.selector == *selector));
+    all.retain(|silence| {
+        tenants.contains(&silence.tenant)
+            && (selector.is_none() || is_same_selector(silence.selector.as_deref(), selector.as_deref()))
+    });
     Ok(all)
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use logmesh_alerts::duties::Surroundings;
 use logmesh_alerts::history::History;
+use logmesh_alerts::kept::Keeper;
 use logmesh_alerts::ruler::{Parts, without_erased};
 use logmesh_alerts::{Alerts, Duties, Notifier, Ruler};
 use logmesh_protocol::envelope::Envelope;
@@ -16,6 +17,7 @@ use logmesh_runtime::mesh::{Mesh, NodeState};
 use logmesh_runtime::metrics::Metrics;
 use logmesh_runtime::policies::Policies;
 use logmesh_runtime::recorder::{ALERTS_TENANT, RecordWriter, Recorder};
+use logmesh_store::Store;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -25,7 +27,7 @@ use crate::app::SharedApp;
 /// Returns the parts. They do nothing until [`start`].
 pub(super) fn assemble(
     config: &Config,
-    policies: &Policies,
+    (policies, store): (&Policies, &Store),
     metrics: &Arc<Metrics>,
     queries: &Arc<QueryService>,
     history: History,
@@ -33,6 +35,7 @@ pub(super) fn assemble(
     let duties = Arc::new(Duties::default());
 
     let deleted = history.deleted.clone();
+    let keeper = Keeper::new(queries.clone(), policies.clone(), store.clone(), deleted.clone(), config.alerts.late_max);
     let notifier = Arc::new(Notifier::new(policies.watch(), deleted, metrics.clone(), external_url(config)));
 
     let ruler = Arc::new(Ruler::new(Parts {
@@ -45,7 +48,7 @@ pub(super) fn assemble(
         seen: queries.coordinator.seen.clone(),
     }));
 
-    Alerts { duties, notifier, ruler }
+    Alerts { duties, keeper: Arc::new(keeper), notifier, ruler }
 }
 
 /// Starts the jobs.
@@ -53,6 +56,7 @@ pub(super) fn start(app: &SharedApp) {
     start_duties(app);
     app.jobs.spawn("notifier", app.alerts.notifier.clone(), |notifier| notifier.run().boxed());
     app.jobs.spawn("ruler", app.clone(), |app| app.alerts.ruler.run(&app.alerts.duties).boxed());
+    app.jobs.spawn("samples", app.clone(), |app| app.alerts.keeper.run(&app.alerts.ruler, &app.alerts.duties).boxed());
 }
 
 /// Starts the job that stores the history of alerts. The changes of a second share one batch.

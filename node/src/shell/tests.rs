@@ -117,6 +117,7 @@ const JOBS: &[&str] = &[
     "requests",
     "retention",
     "ruler",
+    "samples",
     "summaries",
     "tidy",
     "usage",

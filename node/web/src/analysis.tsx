@@ -9,6 +9,7 @@ import type { Field } from "./fields";
 import { filter } from "./filter";
 import { count, length, plural, visible } from "./format";
 import { CopyForGrafana } from "./grafana";
+import { KeepButton } from "./kept/dialog";
 import type { Labels } from "./lines";
 import { type Filter, withParser, withStage } from "./logql";
 import { type Asked, limitOf, measure, type Measured, queryOf } from "./measure";
@@ -243,6 +244,7 @@ function Footer(measured: Measured): VNode {
           Save as CSV
         </button>
       </p>
+      {chart && !isDraft && <KeepButton query={query} />}
     </footer>
   );
 }

@@ -113,20 +113,23 @@ export function Answer(): VNode {
       </Bar>
     );
   const isRecent = said.value.some(({ forwarders }) => forwarders === "recent");
-  const live_ = present.value.filter(({ state }) => state === "live" || state === "leaving").length;
   return (
     <Bar kind="">
       <p>
-        <b>Complete.</b> Includes everything that any {isRecent ? "member" : "node"} acknowledged before{" "}
-        {clock(answer.value.asked)}
-        {live_ > 1 ? `; ${live_} of ${present.value.length} nodes answered.` : "."}{" "}
-        {isRecent && "No forwarder is late, but their last seconds may be on the way. "}
+        <Complete asked={answer.value.asked} isRecent={isRecent} />{" "}
         <Condition />
       </p>
       <Stats />
     </Bar>
   );
 }
+
+/** The only mark of a complete answer. It has no colour, because it says nothing about the health of a service. */
+export const Complete = ({ asked, isRecent }: { asked: number; isRecent: boolean }): VNode => (
+  <span title={`Includes everything that any ${isRecent ? "member" : "node"} acknowledged before ${moment(asked)}`}>
+    {isRecent ? "Complete, except for the last seconds of forwarders." : "Complete."}
+  </span>
+);
 
 const Bar = ({ kind, children }: { kind: string; children?: ComponentChildren }): VNode => (
   <div class={`answer ${kind}`} id="answer" role="status">

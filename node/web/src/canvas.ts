@@ -3,7 +3,7 @@
 import { signal } from "@preact/signals";
 import { useLayoutEffect, useState } from "preact/hooks";
 import type { RefObject } from "preact";
-import { clock, day } from "./format";
+import { clock, date, day } from "./format";
 import type { Range } from "./time";
 import { fromWall, offset } from "./zone";
 
@@ -42,21 +42,45 @@ export function useLength(element: RefObject<HTMLElement | null>, side: "clientW
 }
 
 const MINUTE = 60e3;
-const EVERY = [1 / 60, 1 / 12, 1 / 6, 1 / 2, 1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880, 10080].map(
+const DAY = 1440 * MINUTE;
+const EVERY = [1 / 60, 1 / 12, 1 / 6, 1 / 2, 1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880, 5760, 10080, 20160].map(
   n => n * MINUTE,
 );
+/** Fewest pixels from a mark to the next, and to the ends of the axis. */
+const SPACE = { time: 84, month: 44, end: 20 };
 
-/** Returns the marks of a time axis that fit into this width. */
-export function axis([from, to]: Range, width: number): { time: number; text: string }[] {
-  const every = EVERY.find(every => ((to - from) / every) * 84 <= width) ?? EVERY[EVERY.length - 1];
+interface Mark {
+  time: number;
+  text: string;
+}
+
+/** Returns the marks of a time axis that fit into this width. They are round on the shown clock. */
+export function axis([from, to]: Range, width: number): Mark[] {
+  if (width <= 0) return [];
+  const pixel = (to - from) / width;
+  const walls: Range = [from + offset(from), to + offset(to)];
+  const every = EVERY.find(every => every >= SPACE.time * pixel);
+  const marks = every ? evenMarks(walls, every) : monthMarks(walls, (SPACE.month * pixel) / (30 * DAY));
+  return marks.filter(({ time }) => Math.min(time - from, to - time) > SPACE.end * pixel);
+}
+
+function evenMarks([from, to]: Range, every: number): Mark[] {
   const marks = [];
-  // Marks are round on the shown clock.
-  for (let wall = Math.ceil((from + offset(from)) / every) * every; wall <= to + offset(to); wall += every) {
+  for (let wall = Math.ceil(from / every) * every; wall <= to; wall += every) {
     const time = fromWall(wall);
-    const share = (time - from) / (to - from);
-    const isDay = wall % (1440 * MINUTE) === 0;
-    if (share * width > 20 && (1 - share) * width > 20)
-      marks.push({ time, text: isDay || every > 720 * MINUTE ? day(time) : clock(time, every < MINUTE ? 8 : 5) });
+    marks.push({ time, text: wall % DAY ? clock(time, every < MINUTE ? 8 : 5) : day(time) });
+  }
+  return marks;
+}
+
+/** Marks the starts of months that are at least `least` months apart. January shows its year. */
+function monthMarks([from, to]: Range, least: number): Mark[] {
+  const every = [1, 2, 3, 6].find(months => months >= least) ?? 12 * Math.ceil(least / 12);
+  const year = new Date(from).getUTCFullYear();
+  const marks = [];
+  for (let month = 0; Date.UTC(year, month) <= to; month += every) {
+    const time = fromWall(Date.UTC(year, month));
+    marks.push({ time, text: month % 12 ? day(time).split(" ")[0] : date(time).slice(0, 4) });
   }
   return marks;
 }

@@ -30,9 +30,25 @@ export function exactTime({ time, ns }: { time: number; ns: string }): string {
 export const day = (time: number): string =>
   new Date(time + offset(time)).toLocaleDateString("en", { month: "short", day: "numeric", timeZone: "UTC" });
 
+const dayWithYear = (time: number): string => `${day(time)}, ${date(time).slice(0, 4)}`;
+
+/** The distance from now beyond which a date needs its year. */
+const RECENT = 180 * DAY;
+
 /** Returns a time with its date, unless that is today. */
-export const moment = (time: number, parts = 8): string =>
-  date(time) === date(Date.now()) ? clock(time, parts) : `${day(time)} ${clock(time, parts)}`;
+export function moment(time: number, parts = 8): string {
+  if (date(time) === date(Date.now())) return clock(time, parts);
+  return `${Math.abs(Date.now() - time) > RECENT ? dayWithYear(time) : day(time)} ${clock(time, parts)}`;
+}
+
+/** The longest range whose bounds have times of day. Longer ones have years instead. */
+export const TIMED_MAX = 28 * DAY;
+
+/** Returns the bounds of a range. */
+export function between(from: number, to: number, parts = to - from < DAY ? 8 : 5): string {
+  if (to - from > TIMED_MAX) return `${dayWithYear(from)} – ${dayWithYear(to)}`;
+  return `${moment(from, parts)} – ${date(from) === date(to) ? "" : `${day(to)} `}${clock(to, parts)}`;
+}
 
 /** Returns a length of time in at most two units, such as "6 min 20 s". */
 export function length(ms: number): string {

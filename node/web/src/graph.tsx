@@ -4,6 +4,7 @@ import type { VNode } from "preact";
 import { useMemo } from "preact/hooks";
 import { Switch } from "./controls";
 import { count, length, moment } from "./format";
+import { KeepButton } from "./kept/dialog";
 import type { Labels } from "./lines";
 import { type Curve, numbersOf } from "./metric";
 import { Chart, Partly } from "./plot";
@@ -92,6 +93,7 @@ function Series({ query, range, metric }: { query: string; range: Range; metric:
           {rest > 0 && `${count(rest)} more series are not shown. Use topk to choose some. `}
           {open && `Click a row${points.length > 1 ? " or the chart" : ""} for its lines.`}
         </p>
+        {points.length > 1 && <KeepButton query={query} isTyped />}
       </footer>
     </>
   );

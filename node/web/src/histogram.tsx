@@ -5,7 +5,7 @@ import type { VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { axis, pen, theme, useWidth } from "./canvas";
 import { chooseLevels, chosenLevels } from "./filter";
-import { clock, count, length, moment } from "./format";
+import { count, length, moment } from "./format";
 import { GROUPS, type Group } from "./lines";
 import { type Bars, bars, go, late, missing, place, select, volume, within } from "./search";
 import type { Range } from "./time";
@@ -61,7 +61,7 @@ export function Histogram(): VNode {
       aria-valuenow={at ?? 0}
       aria-valuetext={
         bar
-          ? `${clock(range[0] + at! * shown!.step)}: ${count(height(bar))} lines, ${count(bar.error)} errors`
+          ? `${moment(range[0] + at! * shown!.step)}: ${count(height(bar))} lines, ${count(bar.error)} errors`
           : "no bar"
       }
       {...brush(shown, width)}
@@ -118,7 +118,7 @@ function draw(canvas: HTMLCanvasElement, shown: Bars | null, top: number): void 
   shown?.bars.forEach((bar, at) => {
     let y = tall;
     const left = Math.round(at * each * scale) / scale;
-    const right = Math.round((at + 1) * each * scale) / scale - (each > 4 ? 1 : 0);
+    const right = Math.max(left + 1 / scale, Math.round((at + 1) * each * scale) / scale - (each > 4 ? 1 : 0));
     if (at < firstCounted(shown)) {
       context.fillStyle = colour("press");
       context.fillRect(left, tall, right - left, (-tall * (volume.value[at] ?? 0)) / largest);

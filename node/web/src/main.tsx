@@ -4,6 +4,7 @@ import { effect } from "@preact/signals";
 import { render, type VNode } from "preact";
 import { Account, Tenant } from "./account";
 import { AlertDialog } from "./alerts/draft";
+import { Firing } from "./alerts/firing";
 import { Select } from "./alerts/parts";
 import { Alerts } from "./alerts/view";
 import { Analysis } from "./analysis";
@@ -19,10 +20,12 @@ import { Extract } from "./extract";
 import { FieldList, isListing } from "./fieldlist";
 import { Graph } from "./graph";
 import { Histogram, Levels } from "./histogram";
+import { KeepDialog } from "./kept/dialog";
 import { Help, showHelp } from "./keys";
 import { List } from "./list";
 import { Mesh } from "./mesh";
 import { isAnswering, isForwarder, present, self, watchMembers } from "./members";
+import { isInMenu, More } from "./more";
 import { nameOf } from "./node";
 import { Patterns } from "./patterns";
 import { Query } from "./query";
@@ -52,9 +55,9 @@ const PAGES: [Place["view"], string][] = [
   ["logs", "Logs"],
   ["dashboards", "Dashboards"],
   ["alerts", "Alerts"],
-  ["experiments", "Experiments"],
   ["costs", "Costs"],
   ["mesh", "Mesh"],
+  ["experiments", "Experiments"],
 ];
 
 function Header(): VNode {
@@ -97,12 +100,16 @@ function Header(): VNode {
         <span class="wide">Logmesh</span>
       </a>
       <nav aria-label="Pages">
-        {PAGES.map(([to, text]) => link(to, text))}
+        {PAGES.map(([to, text]) => !isInMenu(to, view) && link(to, text))}
+        <span class="wide">
+          <More options={PAGES} chosen={view} choose={show} />
+        </span>
         <span class="slim">
           <Select name="Page" value={isBoard ? null : view} options={options} choose={to => to && show(to)} />
         </span>
       </nav>
       <Views />
+      <Firing />
       <span class="gap" />
       {canSwitchZone() && (
         <button type="button" class="btn wide" title={`Show times in ${otherZoneName()} (u)`} onClick={switchZone}>
@@ -178,6 +185,7 @@ const Page = (): VNode => (
     <Extract />
     <AlertDialog />
     <AddDialog />
+    <KeepDialog />
     <Toast />
   </>
 );

@@ -16,6 +16,8 @@ export interface Curve {
 export interface Point {
   time: number;
   window: Range;
+  /** `gap` or `incomplete`, for kept samples. */
+  doubt?: string;
 }
 
 export interface Curves extends Completeness {

@@ -7,6 +7,7 @@ export interface Answers {
     warnings?: string[] };
   "GET alerts/delivery": Delivery;
   "POST alerts/delivery": Recipients[];
+  "GET samples": { step: number; points: { time: number; state: string }[]; result: unknown[]; filling: boolean; keep: string | null };
   "GET alerts/history": AlertHistory;
   "GET alerts/receivers": ListedReceiver[];
   "POST alerts/receivers": ListedReceiver;
@@ -350,7 +351,14 @@ export type Terms = { copies: number; digest: string; host: string; id: string; 
     tenants: string[] };
 export type Tolerance = { relative: number } | { absolute: number };
 export type Translation = { highlights: string[]; is_logql: boolean; notes: string[]; query: string };
-export type Trial = { answer: string | null; delivered: boolean; kind: string; name: string; result: string };
+export type Trial = {
+  answer: string | null;
+  delivered: boolean;
+  kind: string;
+  name: string;
+  result: string;
+  unconfirmed: boolean;
+};
 export type Unit = "none" | "seconds" | "bytes";
 export type Unmatched = { name: string; nearest: string | null; parameter: Parameter; summary: string };
 export type Untouched = { found: boolean; message: string; place: string; versions: string[] };

@@ -12,7 +12,7 @@ interface PopoverProps {
   name?: string;
   /** The width of the panel. */
   width: number;
-  onOpen: () => void;
+  onOpen?: () => void;
   children: (close: () => void) => ComponentChildren;
 }
 
@@ -35,7 +35,7 @@ export function Popover({ class: kind, label, name, width, onOpen, children }: P
       width: `${fitted}px`,
       maxHeight: `${Math.min(480, (isAbove ? top : innerHeight - bottom) - 12)}px`,
     });
-    onOpen();
+    onOpen?.();
   };
   const onKeyDown = (event: KeyboardEvent) => {
     const move = { ArrowDown: 1, ArrowUp: -1 }[event.key];

@@ -1,11 +1,12 @@
-// A chart over time with its legend. Series have colours; those that are levels keep the colours of their levels.
+// A chart over time with its legend.
 
 import type { Signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useMemo, useRef, useState } from "preact/hooks";
 import { axis, useLength, useWidth } from "./canvas";
-import { clock, moment, share } from "./format";
-import { groupOf, type Labels } from "./lines";
+import { fixedColours } from "./colours";
+import { between, moment, share } from "./format";
+import type { Labels } from "./lines";
 import { type Curve, keyOf, numbersOf, type Point } from "./metric";
 import { nameOf, Ranking, type RankingProps } from "./ranking";
 import type { Range } from "./time";
@@ -46,6 +47,8 @@ interface Drawn extends Curve {
 const COLOURS = 10;
 /** Fewest pixels between two marks of the values. A low panel leaves some out. */
 const MARK_HEIGHT = 18;
+/** Fewest pixels of a bar that has a gap beside it. */
+const SPACED_MIN = 5;
 const [LEFT, RIGHT, TOP, BOTTOM] = [64, 16, 8, 22];
 
 export function Chart(props: ChartProps): VNode {
@@ -115,13 +118,11 @@ const ShortLegend = ({ legend, open, swatch, point }: ChartProps & NonNullable<R
 );
 
 function colour(curves: Curve[]): Drawn[] {
-  const levelOf = ({ labels }: Curve) => Object.keys(labels).length === 1 && (labels.detected_level ?? labels.level);
-  const groups = curves.map(curve => groupOf(levelOf(curve) || ""));
-  const areLevels = curves.every(levelOf) && new Set(groups).size === curves.length;
+  const fixed = fixedColours(curves);
   return curves.map((curve, at) => {
-    const name = areLevels ? `level-${groups[at]}` : at < 2 * COLOURS ? `series-${at % COLOURS}` : "info-fill";
-    const isDashed = at >= COLOURS && at < 2 * COLOURS;
-    return { ...curve, key: keyOf(curve.labels), colour: `var(--${name})`, isDashed };
+    const colour = fixed?.[at] ?? (at < 2 * COLOURS ? `var(--series-${at % COLOURS})` : "var(--info-fill)");
+    const isDashed = fixed ? fixed.indexOf(colour) < at : at >= COLOURS && at < 2 * COLOURS;
+    return { ...curve, key: keyOf(curve.labels), colour, isDashed };
   });
 }
 
@@ -198,6 +199,10 @@ function Plot({ drawn, pointed, ...props }: ChartProps & { drawn: Drawn[]; point
     >
       <svg width={width} height={height} role="img" aria-label={props.title + (shared ? "" : HAS_TABLE)}>
         {width > 0 && height > 0 && <Grid frame={frame} range={range} width={width} height={height} />}
+        {points.map(({ doubt, window }) => {
+          const [left, right] = window.map(frame.x);
+          return doubt && <path key={left} class={`doubt-${doubt}`} d={`M${left} ${TOP}H${right}V${height - BOTTOM + 4}H${left}z`} />;
+        })}
         {here && <path class="pointer" d={`M${frame.x(points[here.at].time)} ${TOP}V${height - BOTTOM}`} />}
         {drawn
           .map(({ key, colour, isDashed }, at) => (
@@ -298,7 +303,8 @@ function pathOf({ values }: Curve, tops: Frame["tops"][number], points: Point[],
     if (top === undefined) return "";
     const { time, window } = points[at];
     if (isStacked) {
-      const right = Math.max(x(window[0]) + 1, x(window[1]) - 2);
+      const gap = x(points[1]?.window[1] ?? Infinity) - x(points[0].window[1]) < SPACED_MIN ? 0 : 2;
+      const right = Math.max(x(window[0]) + 1, x(window[1]) - gap);
       return `M${x(window[0])} ${y(top)}H${right}V${y(top - values[at]!)}H${x(window[0])}z`;
     }
     if (tops[at - 1] !== undefined) return `L${x(time)} ${y(top)}`;
@@ -334,7 +340,7 @@ function Readout({ drawn, cursor: { at, series }, left, width, points, scale, le
   const side = left < width / 2 ? { left: `${left + 12}px` } : { right: `${width - left + 12}px` };
   return (
     <div class="readout" style={side} aria-hidden="true">
-      <p class="dim">{from < to ? `${moment(from)} – ${clock(to)}` : moment(to)}</p>
+      <p class="dim">{from < to ? between(from, to) : moment(to)}</p>
       {rows.map(curve => (
         <p key={curve.key} class={curve === drawn[series] ? "on" : ""}>
           <i class="fill" style={{ background: curve.colour }} />
@@ -342,6 +348,7 @@ function Readout({ drawn, cursor: { at, series }, left, width, points, scale, le
           <span>{write(curve.values[at], scale)}</span>
         </p>
       ))}
+      {points[at].doubt && <p>{points[at].doubt === "gap" ? "No sample" : "Incomplete"}</p>}
       <p class="dim">{!rows.length ? "No values" : open && "Click for these lines"}</p>
     </div>
   );

@@ -20,6 +20,8 @@ const CHOICES: [string, number][] = [
   ["Last 24 hours", 86400e3],
   ["Last 7 days", 7 * 86400e3],
   ["Last 30 days", 30 * 86400e3],
+  ["Last 90 days", 90 * 86400e3],
+  ["Last 365 days", 365 * 86400e3],
 ];
 
 interface RangeProps {

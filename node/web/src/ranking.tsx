@@ -1,6 +1,7 @@
 // A table of groups and their values. It is the top list, the table, and the legend of a chart.
 
 import type { VNode } from "preact";
+import { fixedColours } from "./colours";
 import { fields } from "./fieldlist";
 import { findEverywhere } from "./follow";
 import { share, visible } from "./format";
@@ -52,6 +53,7 @@ export function Ranking({ names, columns, rows, open, isLowestFirst, hasBars, wh
   const { sort, head } = useSorting(parts.length, !isLowestFirst);
   const sorted = sort(rows, (row, at) => (parts[at] ? nameOf(row.labels, parts[at]) : row.values[at - parts.length]));
   const most = Math.max(...rows.map(({ values }) => Math.abs(values[0] ?? 0)).filter(Number.isFinite), 0) || 1;
+  const colours = hasBars ? fixedColours(sorted) : null;
   const isWide = (at: number) => (at > 0 && at < columns.length - 1 ? "num wide" : "num");
   const cell = (labels: Labels, part: string[], at: number) => {
     const text = <bdi>{nameOf(labels, part)}</bdi>;
@@ -79,7 +81,7 @@ export function Ranking({ names, columns, rows, open, isLowestFirst, hasBars, wh
         </tr>
       </thead>
       <tbody onPointerLeave={() => legend?.point(null)}>
-        {sorted.map(({ labels, values }) => (
+        {sorted.map(({ labels, values }, row) => (
           <tr key={keyOf(labels)} onClick={() => open?.(labels)} onPointerEnter={() => legend?.point(keyOf(labels))}>
             {parts.map((part, at) => cell(labels, part, at))}
             {columns.map(({ title, scale }, at) => (
@@ -90,7 +92,7 @@ export function Ranking({ names, columns, rows, open, isLowestFirst, hasBars, wh
             {!!whole && <td class="num dim">{share(values[0] ?? 0, whole)}</td>}
             {hasBars && (
               <td class="bar">
-                <i style={{ "--share": Math.min(1, Math.abs(values[0] || 0) / most) }} />
+                <i style={{ "--share": Math.min(1, Math.abs(values[0] || 0) / most), background: colours?.[row] }} />
               </td>
             )}
           </tr>

@@ -1,6 +1,6 @@
 // Time ranges: as people write them, as the address holds them, and as nodes expect them.
 
-import { clock, date, length, moment } from "./format";
+import { between, clock, date, length, TIMED_MAX } from "./format";
 import { fromWall, zoneName } from "./zone";
 
 /** A range that moves with time, or a fixed one. In milliseconds. */
@@ -15,6 +15,7 @@ const UNITS: Record<string, number> = {
   h: 3600e3,
   d: 86400e3,
   w: 7 * 86400e3,
+  mo: 30 * 86400e3,
   y: 365 * 86400e3,
 };
 
@@ -37,7 +38,7 @@ export function rangeOf(span: Span, stepFor = stepOf): Range {
 }
 
 export function parseLength(text: string): number | null {
-  const parts = [...text.trim().matchAll(/(\d+(?:\.\d+)?)\s*(min|[smhdwy])[a-z]*\s*/gy)];
+  const parts = [...text.trim().matchAll(/(\d+(?:\.\d+)?)\s*(min|mo|[smhdwy])[a-z]*\s*/gy)];
   if (!parts.length || parts.map(part => part[0]).join("") !== text.trim()) return null;
   return parts.reduce((sum, [, n, unit]) => sum + +n * UNITS[unit], 0);
 }
@@ -106,9 +107,8 @@ export function describeBounds({ start, end }: { start: string; end: string }): 
 
 /** Describes a range in words: its length, and its bounds. */
 export function describe(span: Span, [from, to] = rangeOf(span)): [string, string] {
-  const sameDay = date(from) === date(to);
   const parts = to - from < 5 * 60e3 ? 8 : 5;
-  const bounds = `${moment(from, parts)} – ${sameDay ? clock(to, parts) : moment(to, parts)} ${zoneName(to)}`;
+  const bounds = between(from, to, parts) + (to - from > TIMED_MAX ? "" : ` ${zoneName(to)}`);
   return ["since" in span ? `Last ${length(span.since)}` : length(to - from), bounds];
 }
 

@@ -6,7 +6,7 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { DifferencesButton } from "./differences";
 import { download, type Format } from "./download";
 import { showSheet } from "./fieldlist";
-import { clock, count, length, moment } from "./format";
+import { between, count, length, moment } from "./format";
 import { zoom } from "./histogram";
 import { resume, rows } from "./list";
 import { unseen } from "./live";
@@ -75,7 +75,7 @@ export function Toolbar(): VNode {
 const SelectionChip = ({ from, to }: { from: number; to: number }): VNode => (
   <span class="chip">
     <span>
-      {moment(from)} – {clock(to)}
+      {between(from, to)}
       <span class="wide"> · {length(to - from)}</span>
     </span>
     <button type="button" title="Make it the whole range (z)" onClick={zoom}>

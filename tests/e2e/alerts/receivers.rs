@@ -104,7 +104,7 @@ fn teams_and_mattermost_get_a_body_that_they_show() {
         ("webhook", workflow, "/alerts"),
     ] {
         succeed(&mesh.nodes[0], &format!("alerts receiver add chat --replace --{kind} {}{path}", hook.url()));
-        succeed(&mesh.nodes[0], "alerts trial");
+        assert_eq!(mesh.client(0).run("alerts trial").contains("delivered"), path != workflow);
         let body = hook.requests().pop().unwrap().json();
         let shown = body.pointer(field).map(Value::to_string).unwrap_or_default();
         assert!(["Nothing is wrong", "their lines", "/alerts"].iter().all(|part| shown.contains(part)), "{body}");
@@ -125,6 +125,26 @@ fn the_proxy_for_https_is_used_except_for_the_networks_of_no_proxy() {
     let (_, output) = mesh.client(0).run_with_code("alerts trial");
     assert!(output.contains("its certificate is unknown") && other.requests().is_empty(), "{output}");
     assert_eq!(Vec::from_iter(proxy.requests().into_iter().map(|request| request.path)), ["hook.test:443"]);
+}
+
+#[test]
+fn s3_has_the_same_exceptions_from_the_proxy() {
+    let _turn = Weight::Light.turn();
+    let (proxy, bucket) = (Webhook::start(), Webhook::start());
+    let url = bucket.url().replace("127.0.0.1", "0.0.0.0");
+    let mesh = Mesh::start(
+        1,
+        &[
+            ("HTTP_PROXY", &proxy.url()),
+            ("NO_PROXY", url.trim_start_matches("http://")),
+            ("LOGMESH_ARCHIVE_LOCATION", "s3://logs"),
+            ("LOGMESH_ARCHIVE_ENDPOINT", &url),
+            ("AWS_ACCESS_KEY_ID", "a"),
+            ("AWS_SECRET_ACCESS_KEY", "b"),
+        ],
+    );
+    let (_, output) = mesh.client(0).run_with_code("retention set default --archive 400d");
+    assert!(proxy.requests().is_empty() && !bucket.requests().is_empty(), "{output}");
 }
 
 #[test]

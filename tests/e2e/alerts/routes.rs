@@ -120,7 +120,7 @@ fn commands_check_load_list_and_remove_rules() {
     eventually(SHORT_TIMEOUT, "the states", || {
         run(&[]).1.contains("3 rules loaded, 2 evaluated, 1 failing").then_some(())
     });
-    has(&["list"], 0, "1 alert firing, 0 pending\ndelivered to 0 of 0 receivers");
+    has(&["list"], 0, "1 alert firing, 0 pending\nno known failure at 0 of 0 receivers");
     has(&["silence", "add", "Always"], 0, "");
     has(&[], 0, "firing, silenced");
     has(&["remove", "Twins"], 1, "did you mean `logmesh alerts remove 'shop' 'x/y é?' 'Twins'`?");

@@ -63,6 +63,32 @@ fn a_team_sees_and_silences_only_the_rules_that_it_was_given() {
 }
 
 #[test]
+fn a_team_has_its_matchers_in_any_order_and_only_its_own_fields() {
+    let _turn = Weight::Light.turn();
+    let (mesh, [admin, ..]) = start();
+    let [team, other] = ["{b=`2`,a=`1`}", "{b=`1`,a=`2`}"]
+        .map(|it| admin.with_token(&create(&mesh.nodes[0], &format!("--right read,save,alert --selector {it}"))));
+    admin.post("/logmesh/v1/lines?app=a&a=1&b=2", &[], b"error for ann").unwrap();
+    admin.run(r"field save user {} for.(?P<user>\w+)");
+    let add = "alerts add A user:ann --above 0 --interval 1s --replace --team {a=`1`,b=`2`}";
+    let warns = |client: &Client| client.run_expecting(0, &Vec::from_iter(add.split(' '))).contains("field user");
+    assert!(warns(&admin));
+    admin.run(r"field save user {} for.(?P<user>\w+) --team {a=`1`,b=`2`}");
+    admin.post("/logmesh/v1/view", &[], b"name=a&parameters=a&team={a=`1`,b=`2`}").unwrap();
+    assert!(!warns(&team));
+    eventually(LONG_TIMEOUT, "the team has a history", || {
+        team.json("/logmesh/v1/alerts/history")["events"].get(0).cloned()
+    });
+    for (client, is_own) in [(&team, true), (&other, false)] {
+        assert_eq!(client.try_run("alerts silence add A").is_ok(), is_own);
+        assert_eq!(
+            ["views", "alerts/silences"].map(|it| client.json(&format!("/logmesh/v1/{it}")) != json!([])),
+            [is_own; 2]
+        );
+    }
+}
+
+#[test]
 fn a_rule_runs_as_its_source_says() {
     let _turn = Weight::Light.turn();
     let (_mesh, [admin, ..]) = start();

@@ -29,6 +29,11 @@ fn a_new_mesh_equals_the_exported_one_despite_kills() {
     let first = write(&old, "first", &[("teams.yml", TEAM_RULES), ("limits.yaml", &format!("limits:\n{limits}"))]);
     apply(&client, &first, "--owner first", 0, &["create group cart in teams of tenant shop"]);
 
+    eventually(LONG_TIMEOUT, "the audit trail has the object and its query", || {
+        let trail = client.run("query {service_name=~`.+`}|=`objects/batch` --tenant logmesh:audit");
+        (trail.contains("group cart in teams") && trail.contains("timeout")).then_some(())
+    });
+
     let files = old.directory().join("files");
     apply(&client, &files, "--export", 0, &["RECEIVER_HOOK_HEADERS, RECEIVER_HOOK_URL, RULE_SECRET_PIN_REGEX"]);
     let (exported, before) = (contents(&files), listings(&client));
@@ -84,18 +89,22 @@ fn mistakes_and_losses_change_nothing() {
     for (text, expected) in REFUSED.iter().copied().chain([(many.as_str(), "maximum of 200 views")]) {
         apply(&client, &with(text), "--owner a --prune", 1, &[expected, "nothing was changed"]);
     }
+    let object = |kind: &str, tenant: &str, scope: &str| json!({ "key": { "kind": kind, "tenant": tenant, "scope": scope, "name": "a" } });
+    for (kind, tenant, scope) in [
+        ("rule", "a", ""),
+        ("view", "logmesh:audit", ""),
+        ("dashboard", "a", "{"),
+        ("field", "a", "{}"),
+        ("group", "a", ".."),
+    ] {
+        let body = json!({ "objects": [object("view", "default", ""), object(kind, tenant, scope)] }).to_string();
+        assert_eq!(client.post("/logmesh/v1/objects/batch", &[], body.as_bytes()).unwrap().status, 400, "{body}");
+    }
     assert_eq!(client.json("/logmesh/v1/views"), json!([]));
     apply(&client, &with("retention: [{name: a, keep: 5y}]\nassignments: [{tenant: a, class: a}]"), "", 0, &[]);
     assert_eq!(client.json("/logmesh/v1/views")[0]["parameters"], "words=%24HOME");
     apply(&client, &with("retention: [{name: a, keep: 2d}]"), "--yes", 0, &["--prune removes it", "differs"]);
     assert!(client.run("retention list").contains("a changes to keep 2d"));
-
-    for before in ["for", "by"] {
-        let field = format!("fields: [{{name: user, expression: '{before} (?P<user>.+)'}}]");
-        let alert = "groups: [{name: a, rules: [{alert: A, search: 'user:ann', above: 1}]}]";
-        apply(&client, &write(&mesh, "copies", &[("a.yaml", &field), ("b.yaml", alert)]), "--owner b", 0, &["equals"]);
-        assert!(client.run("alerts list --yaml").contains(&format!("{before} (?P<user>")));
-    }
 
     let redacting = |regex: &str| with(&format!("rules: [{{name: a, action: redact, regex: {regex}}}]"));
     apply(&client, &redacting("old"), "--owner files --prune --yes", 0, &["class a; it stays", "equals"]);
@@ -116,6 +125,56 @@ fn mistakes_and_losses_change_nothing() {
     delete(&mesh.nodes[0], "--text - --now --yes", "leaked7xq2").unwrap();
     wait_status(&mesh.nodes[0], is_erased);
     apply(&client, &files, "", 1, &["a.yaml:2:9: view b of tenant default: it has a text that was erased"]);
+}
+
+#[test]
+fn copies_of_saved_fields_follow_the_files_after_an_interruption() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let (client, flags) = (mesh.client(0), "--owner a --prune --yes");
+    let with = |fields: &str| {
+        let lists =
+            format!("fields: [{fields}]\nrules: [{{name: a, tenant: default, action: drop, words: 'user:bob'}}]");
+        write(&mesh, "files", &[("a.yaml", &lists), ("b.yaml", ALERTS_WITH_FIELD)])
+    };
+    let field = |word: &str| format!("{{name: user, selector: '{{app=~`a|b`}}', expression: '{word}.(?P<user>.+)'}}");
+    let copies = |word: &str| {
+        let all = client.run("alerts list --yaml") + &client.json("/logmesh/v1/rules").to_string();
+        all.matches(&format!("{word}.(?P<")).count()
+    };
+    for word in ["for", "by"] {
+        apply(&client, &with(&field(word)), flags, 0, &["equals"]);
+        assert_eq!(copies(word), 3);
+    }
+    // A run has ended after its first change.
+    client.run("field save user {app=~`a|b`} from.(?P<user>.+)");
+    apply(&client, &with(&field("from")), "--owner a --check", 5, &["(saved fields)", "in 3 objects"]);
+    apply(&client, &mesh.directory().join("exported"), "--export", 0, &["applying the file renews"]);
+    for (fields, count) in [(field("from"), 3), (String::new(), 0), (field("from"), 3)] {
+        apply(&client, &with(&fields), flags, 0, &["equals"]);
+        assert_eq!((copies("by"), copies("from")), (0, count));
+    }
+}
+
+#[test]
+fn keep_and_archive_of_the_default_class_change_in_one_run() {
+    let _turn = Weight::Light.turn();
+    let archive = tempfile::tempdir().unwrap();
+    let [mesh, other] =
+        [(); 2].map(|()| Mesh::start(1, &[("LOGMESH_ARCHIVE_LOCATION", archive.path().to_str().unwrap())]));
+    let client = mesh.client(0);
+    let with = |terms: &str| write(&mesh, "files", &[("a.yaml", &format!("retention: [{{name: default, {terms}}}]"))]);
+    apply(&client, &with("keep: 2d, archive: 5d"), "", 1, &["+ archive: '5d'", "--yes"]);
+    apply(&client, &with("keep: 2d, archive: 5d"), "--yes", 0, &["equals"]);
+    assert_eq!(client.json("/logmesh/v1/retention")["classes"][0]["pending"]["archive"], "5d");
+    apply(&client, &with("keep: 9d, archive: 8d"), "--yes", 1, &["shorter than keep", "nothing was changed"]);
+
+    client.run("set mesh.retention 400d");
+    let exported = mesh.directory().join("exported");
+    apply(&client, &exported, "--export", 0, &[]);
+    assert_eq!(contents(&exported)["retention.yaml"].matches("400d").count(), 2);
+    apply(&other.client(0), &exported, "--yes", 1, &["another mesh", "nothing was changed"]);
+    apply(&client, &with("keep: 2d, archive: 400d"), "--yes", 0, &["equals"]);
 }
 
 #[test]
@@ -245,7 +304,12 @@ groups:
   team: '{team=`cart`}'
   rules:
   - {alert: A, search: timeout, within: '{team=`cart`}', above: 3, annotations: {summary: '{{ $value }}'}}";
+const ALERTS_WITH_FIELD: &str = "groups:
+- {name: a, rules: [{alert: A, search: 'user:ann', within: '{a=`b`} | regexp `(?P<c>.)`', above: 1}]}
+- {name: b, rules: [{alert: A, search: error, by: user, above: 1}]}
+- {name: c, rules: [{alert: A, search: user, above: 1}]}";
 const REFUSED: &[(&str, &str)] = &[
+    ("{name: a, rules: [{alert: A, search: a, above: 1, by: [a,b,c,d,e,f,g,h,i,j,k,l,m,n,o,p,q]}]}", "at most 16"),
     ("# nothing", "a.yaml:1:1: the file is empty"),
     ("{}", "has no object"),
     ("groups:", "has no object"),

@@ -29,6 +29,9 @@ fn a_file_reaches_all_nodes_and_its_export_changes_nothing() {
     );
     assert_eq!(saved["dashboard"]["panels"][1]["title"], "404");
     let yaml = other.try_run("dashboard export Shop").unwrap();
+    for field in ["by: [url_path]", "merge: [url_path]", "of: http_took", "label: host_name", "[x_request_id]"] {
+        assert!(yaml.contains(field), "{yaml}");
+    }
     let json = other.try_run("dashboard show Shop --json").unwrap();
     let utf16 = Vec::from_iter("\u{feff}".encode_utf16().chain(yaml.encode_utf16()).flat_map(u16::to_le_bytes));
     for file in [SHOP.as_bytes(), yaml.as_bytes(), json.replace("  ", "\t").as_bytes(), &utf16] {
@@ -186,12 +189,13 @@ name: Shop
 description: "It's \"quoted\": #1,\nin two lines 🛒"
 since: 6h
 variables:
-  - {name: host, label: host, multiple: true}
+  - {name: host, label: host.name, multiple: true}
   - {name: window, values: [auto, 5m, "null"], default: 5m}
 panels:
-  - {title: Slow, words: 'status:5xx', by: path, measure: p95, of: took, unit: duration, top: -5}
+  - {title: Slow, words: 'status:5xx', by: url.path, merge: url.path, measure: p95, of: http.took, unit: duration, top: -5}
   - {title: 404, kind: number, words: 'status:404'}
   - query: |
       sum by (host) (rate({host="$host"} [$window])) # in $unit
   - query: '{host=~"${host}"} | line_format "{{ $a := .b }}{{ $a }}"'
+    columns: [x-request-id]
 "#;

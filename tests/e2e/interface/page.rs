@@ -70,6 +70,12 @@ fn top_lists_tables_and_charts_need_only_clicks() {
 }
 
 #[test]
+fn a_chart_is_kept_and_shown_for_a_year() {
+    let _turn = Weight::Alone.turn();
+    run_script("kept", &mut Mesh::start(1, &[]));
+}
+
+#[test]
 fn a_saved_view_opens_for_others_on_every_node() {
     let _turn = Weight::Alone.turn();
     run_script("views", &mut Mesh::start(3, &[("LOGMESH_HTTP_AUTH", "tokens")]));
@@ -129,6 +135,12 @@ fn late_forwarders_are_named_and_one_is_found_among_ten_thousand() {
 fn the_noisiest_pattern_is_found_and_sampled() {
     let _turn = Weight::Alone.turn();
     run_script("costs", &mut Mesh::start(2, &[]));
+}
+
+#[test]
+fn a_year_is_readable_and_only_problems_are_marked() {
+    let _turn = Weight::Alone.turn();
+    run_script("calm", &mut Mesh::start(1, &[("LOGMESH_RETENTION", "400d")]));
 }
 
 #[test]

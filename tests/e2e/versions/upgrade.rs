@@ -27,6 +27,7 @@ fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_be52001() {
     check_shared_features(&mesh, records);
     check_views_and_alerts(&mesh);
     check_older_words(&mesh);
+    crate::alerts::kept::check_beside_an_older_node(&mesh);
 }
 
 #[test]

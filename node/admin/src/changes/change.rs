@@ -70,6 +70,17 @@ impl Change {
         }
     }
 
+    /// Fails if the archive or the members would refuse the terms of a class. Writes nothing.
+    pub(super) async fn try_class(&self, services: &Services) -> Result<(), ChangeError> {
+        let Subject::Class { name } = self.subject.clone() else { return Ok(()) };
+        let Some(terms) = self.value.as_deref().and_then(parse_terms) else { return Ok(()) };
+        if let Some(archive) = services.archive.as_ref().filter(|_| self.turns_archive_on(services)) {
+            archive.needs_claim(&services.mesh).await.map_err(|error| ChangeError::Conflict(error.to_string()))?;
+        }
+        let row = services.mesh.ask(move |replica, _| replica.define_class(&name, terms)).await;
+        row.ok_or(PolicyError::Stopping)?.map(drop).map_err(|error| refusal(error, &services.seen.borrow()))
+    }
+
     /// Tells whether the change gives a class an archive.
     pub(super) fn turns_archive_on(&self, services: &Services) -> bool {
         let archive = |value: Option<String>| parse_terms(&value?)?.archive;
@@ -175,13 +186,17 @@ async fn write_class(services: &Services, name: &str, value: Option<&str>) -> Re
     let row = move |replica: &Replica, _| {
         let known = Definitions::of(replica.policies()).named(&name).map(|definition| definition.wanted);
         let Some(terms) = wanted.or(known) else { return Ok(None) };
-        let row = replica.define_class(&name, terms).map_err(|error| match error {
-            ClassError::OlderMember(_) | ClassError::NoArchive(_) => ChangeError::Conflict(describe(error, &seen)),
-            ClassError::TooMany | ClassError::Limit(_) => ChangeError::Invalid(error.to_string()),
-        })?;
+        let row = replica.define_class(&name, terms).map_err(|error| refusal(error, &seen))?;
         Ok::<_, ChangeError>(if wanted.is_some() { Some(row) } else { replica.policies().remove(&row.key) })
     };
     services.policies.change(row).await
+}
+
+fn refusal(error: ClassError, seen: &Seen) -> ChangeError {
+    match error {
+        ClassError::OlderMember(_) | ClassError::NoArchive(_) => ChangeError::Conflict(describe(error, seen)),
+        ClassError::TooMany | ClassError::Limit(_) => ChangeError::Invalid(error.to_string()),
+    }
 }
 
 fn describe(error: ClassError, seen: &Seen) -> String {

@@ -8,7 +8,7 @@ use logmesh_runtime::clock::rfc3339;
 use logmesh_runtime::facts::FAILING_RECEIVERS;
 
 use super::{Notifier, Outbox};
-use crate::message::outgoing;
+use crate::alert::RuleCounts;
 use crate::receivers::{is_new_kind, unable_nodes};
 use crate::rule::{Group, Rule};
 
@@ -52,7 +52,7 @@ impl Notifier {
     pub fn delivery(
         &self,
         mut receivers: Vec<ListedReceiver>,
-        mut rules: BTreeMap<String, (usize, usize)>,
+        mut rules: BTreeMap<String, RuleCounts>,
         is_visible: impl Fn(&str) -> bool,
     ) -> Delivery {
         rules.retain(|tenant, _| is_visible(tenant));
@@ -65,13 +65,13 @@ impl Notifier {
         };
         let mut delivery = Delivery { receivers: receivers.into_iter().map(show).collect(), ..Delivery::default() };
         let state = self.lock();
-        for (tenant, (alerting, recording)) in rules {
+        for (tenant, RuleCounts { alerting, recording, kept }) in rules {
             delivery.alerting_rules += alerting;
             delivery.recording_rules += recording;
             if alerting > 0 && !state.outboxes.values().any(|outbox| outbox.takes_alerts(&tenant)) {
                 delivery.tenants_without_receiver.push(tenant.clone());
             }
-            if recording > 0 && !state.outboxes.values().any(|outbox| outbox.takes_samples(&tenant)) {
+            if recording > kept && !state.outboxes.values().any(|outbox| outbox.takes_samples(&tenant)) {
                 delivery.tenants_without_remote_write.push(tenant);
             }
         }
@@ -83,11 +83,8 @@ impl Notifier {
         let outboxes = |outbox: &&Outbox| outbox.takes_alerts(tenant);
         let receivers = Vec::from_iter(self.lock().outboxes.values().filter(outboxes).map(|it| it.receiver.clone()));
         let of_rule = |rule: &Rule| {
-            let known = outgoing::labels(rule.fixed_labels(), tenant);
-            let is_absent = |name: &str| name == outgoing::TENANT_LABEL || !rule.may_vary(name);
-            let value_of = |name: &str| known.get(name).map(String::as_str).or_else(|| is_absent(name).then_some(""));
             let names = |decision| {
-                let chosen = receivers.iter().filter(|receiver| receiver.decide(value_of) == decision);
+                let chosen = receivers.iter().filter(|receiver| receiver.takes_rule(tenant, rule) == decision);
                 Vec::from_iter(chosen.map(|receiver| receiver.name.clone()))
             };
             Recipients { rule: rule.name.clone(), certain: names(Some(true)), possible: names(None) }

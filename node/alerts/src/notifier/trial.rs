@@ -28,7 +28,8 @@ impl Notifier {
         let content = content(&receiver, node, &self.external_url);
         let mut outcome = sending::send(receiver.clone(), content, self.external_url.clone()).await;
         self.finish_trial(&receiver, &outcome);
-        if outcome.verdict == Verdict::Delivered && receiver.chat == Some(Chat::TeamsWorkflow) {
+        let unconfirmed = outcome.verdict == Verdict::Delivered && receiver.chat == Some(Chat::TeamsWorkflow);
+        if unconfirmed {
             outcome.reason += "; a workflow answers before it posts, so look into the channel";
         }
         let answer = Some(outcome.answer.trim()).filter(|answer| !answer.is_empty());
@@ -36,6 +37,7 @@ impl Notifier {
             name: receiver.name.clone(),
             kind: receiver.listed().kind,
             delivered: outcome.verdict == Verdict::Delivered,
+            unconfirmed,
             answer: answer.map(|answer| cut(&one_line(answer), ANSWER_BYTES_MAX)),
             result: outcome.reason,
         }

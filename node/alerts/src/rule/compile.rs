@@ -11,7 +11,7 @@ use logmesh_runtime::yaml::offset_of;
 use logmesh_template::{AlertTemplate, Interrupt, Interrupted};
 
 use super::team::Team;
-use super::{Group, Labels, Rule, source};
+use super::{Group, Labels, Rule, kept, source};
 use crate::alert::Pairs;
 use crate::condition::Condition;
 
@@ -92,6 +92,7 @@ fn check_size(spec: &GroupSpec) -> Checked<()> {
 fn check_group(spec: &GroupSpec) -> Checked<(Labels, Duration, Option<Duration>)> {
     check_name(&spec.name).map_err(|why| flaw(&["name"], why))?;
     check_names("labels", &spec.labels)?;
+    kept::refuse_mark(&spec.labels)?;
     let labels = labels(&spec.labels, spec.rules.iter().any(|rule| rule.alert.is_some()))?;
     Ok((labels, interval(spec)?, duration("query_offset", spec.query_offset.as_deref())?))
 }
@@ -143,6 +144,7 @@ fn compile_rule(
     let field = if spec.source.condition.is_some() { "condition" } else { "annotations" };
     let condition = Condition::of(&expr, &spec.annotations).map_err(|why| flaw(&[field], why))?;
     check_query(&expr)?;
+    kept::check(spec, &expr)?;
     check_names("labels", &spec.labels)?;
     check_names("annotations", &spec.annotations)?;
     let (own_labels, group_labels) = (labels(&spec.labels, is_alert)?, group_labels.clone());

@@ -4,10 +4,19 @@ use logmesh_logql::{Expr, Grouping, MetricExpr, VectorOp};
 
 use super::Rule;
 use crate::alert::Pairs;
+use crate::matchers::Matchers;
+use crate::message::outgoing;
 
 impl Rule {
+    /// Tells whether all alerts of this rule in `tenant` match, or none. Returns `None` if that depends on the alert.
+    pub(crate) fn decide(&self, tenant: &str, matchers: &Matchers) -> Option<bool> {
+        let known = outgoing::labels(self.fixed_labels(), tenant);
+        let is_absent = |name: &str| name == outgoing::TENANT_LABEL || !self.may_vary(name);
+        matchers.decide(|name| known.get(name).map(String::as_str).or_else(|| is_absent(name).then_some("")))
+    }
+
     /// Returns the labels that are equal in all alerts.
-    pub(crate) fn fixed_labels(&self) -> Pairs {
+    fn fixed_labels(&self) -> Pairs {
         let mut labels = Pairs::new();
         labels.extend(self.labels().map(|(name, value)| (name.clone(), value.clone())));
         labels.retain(|_, value| !is_template(value));
@@ -16,7 +25,7 @@ impl Rule {
     }
 
     /// Returns whether a template or a series may give a value to a label.
-    pub(crate) fn may_vary(&self, label: &str) -> bool {
+    fn may_vary(&self, label: &str) -> bool {
         if let Some((_, value)) = self.labels().filter(|(name, _)| *name == label).last() {
             return is_template(value);
         }

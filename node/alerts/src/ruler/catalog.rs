@@ -94,7 +94,7 @@ impl Loaded {
         std::ptr::eq(self, earlier) || self.stored.continues(Some(&earlier.stored.lineage()))
     }
 
-    pub(super) fn interval(&self) -> Duration {
+    pub(crate) fn interval(&self) -> Duration {
         Group::interval_of(&self.stored.spec)
     }
 

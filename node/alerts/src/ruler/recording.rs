@@ -12,6 +12,7 @@ use super::evaluation::{Evaluation, Failure, between, concurrently};
 use super::memory::RuleMemory;
 use crate::alert::{Observation, Pairs, Samples};
 use crate::rule::Rule;
+use crate::rule::kept::KEEP;
 use crate::state::{GroupBytes, bytes_of};
 
 /// Evaluates and writes the times in their order, until one must wait.
@@ -89,7 +90,7 @@ fn add_samples(
         let mut labels = series.labels;
         labels.extend(rule.labels().map(|(name, value)| (name.clone(), value.clone())));
         labels.insert("__name__".to_owned(), rule.name.clone());
-        labels.retain(|_, value| !value.is_empty());
+        labels.retain(|name, value| !value.is_empty() && name != KEEP);
         if all.contains_key(&labels) || own.contains_key(&labels) {
             let labels = SeriesLabels::new(labels);
             return Err(format!("several series have the labels {labels} after those of the rule were applied"));

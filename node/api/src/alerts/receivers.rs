@@ -145,6 +145,8 @@ pub struct Trial {
     pub kind: Kind,
     /// Whether the receiver has accepted the trial.
     pub delivered: bool,
+    /// Whether it accepts a message before it posts it, so that the trial may still be lost.
+    pub unconfirmed: bool,
     /// The status of the answer, or why there is none.
     pub result: String,
     /// The beginning of the body of a refusal, without the words that resemble a secret.

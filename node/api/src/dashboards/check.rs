@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use logmesh_experiment::quality::{Metric, PARAMETERS, Question};
-use logmesh_logql::{Expr, QUERY_BYTES_MAX, RegexAllowance, parse_duration};
+use logmesh_logql::{Expr, QUERY_BYTES_MAX, RegexAllowance, label_of, parse_duration};
 use serde_json::Value;
 
-use super::variables::{BUILT_IN, Piece, is_name, is_word, pieces, replace};
+use super::variables::{BUILT_IN, Piece, is_key, is_name, is_word, pieces, replace};
 use super::{Dashboard, Kind, Panel, Variable, layout};
 use crate::views::read_name;
 
@@ -23,6 +23,7 @@ impl Dashboard {
         check_count("variables", self.variables.len(), VARIABLES_MAX)?;
         self.check_size()?;
         let allowance = &mut RegexAllowance::new(REGEXES_COST_MAX);
+        self.variables.iter_mut().for_each(|variable| respell(&mut variable.label));
         for (at, variable) in self.variables.iter().enumerate() {
             let checked = variable.check(&self.variables[..at], allowance);
             checked.map_err(|why| format!("variable {:?}: {why}", variable.name))?;
@@ -78,11 +79,12 @@ impl Variable {
 }
 
 impl Panel {
-    /// Returns the first mistake of a panel. Chooses its kind if it has none.
+    /// Returns the first mistake of a panel. Chooses its kind if it has none, and gives its fields their names in LogQL.
     pub fn check(&mut self, variables: &[Variable], allowance: &mut RegexAllowance) -> Result<(), String> {
         refuse_unknown(&self.unknown)?;
         check_count("characters in the title", self.title.chars().count(), TITLE_CHARACTERS_MAX)?;
         check_count("further queries", self.more.len(), MORE_MAX)?;
+        self.by.iter_mut().chain(&mut self.merge).chain(&mut self.columns).chain([&mut self.of]).for_each(respell);
         let mut is_metric_query = |query: &str| {
             let example = example(query, variables, allowance)?;
             let parsed = allowance.parse(&example);
@@ -173,6 +175,13 @@ impl Panel {
             (!self.quality.is_empty(), "quality needs kind: quality"),
             (self.kind == Kind::Heading && (is_search || !self.query.is_empty()), "a heading has only a title"),
         ])
+    }
+}
+
+/// Replaces a key such as `http.status` with its name in LogQL, which the pages of all releases read.
+fn respell(name: &mut String) {
+    if is_key(name) && !is_name(name) {
+        *name = label_of(name);
     }
 }
 

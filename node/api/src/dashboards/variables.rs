@@ -62,6 +62,11 @@ pub fn is_name(text: &str) -> bool {
     text.starts_with(|c: char| !c.is_ascii_digit()) && text.chars().all(is_in_name)
 }
 
+/// Returns whether `text` is the name of a field or a label as senders write it, such as `http.status` or `x-request-id`.
+pub fn is_key(text: &str) -> bool {
+    text.contains(is_in_name) && text.chars().all(|c| is_in_name(c) || ".-/@".contains(c))
+}
+
 /// Returns whether a value can stand outside a string. It is a single word, number or duration, so it cannot add to a query.
 pub fn is_word(value: &str) -> bool {
     !value.is_empty() && value.chars().all(|c| is_in_name(c) || c == '.')

@@ -9,7 +9,7 @@ use logmesh_api::alerts::receivers::Delivery;
 use logmesh_api::alerts::silences::{self, Silence};
 use logmesh_api::alerts::states::{AlertStatus, GroupStatus, NEVER, RULES_PATH, RuleStatus};
 use logmesh_api::matching::MatchState;
-use logmesh_logql::parse_selector;
+use logmesh_logql::{is_same_selector, parse_selector};
 use logmesh_protocol::record::Labels;
 
 use super::place::{Place, undelivered};
@@ -74,7 +74,8 @@ fn alerts(groups: &[GroupStatus]) -> impl Iterator<Item = (&GroupStatus, &AlertS
 }
 
 fn is_silenced(group: &GroupStatus, alert: &AlertStatus, silence: &Silence) -> bool {
-    let is_own = silence.tenant == group.tenant && (silence.selector.is_none() || silence.selector == group.selector);
+    let is_own = silence.tenant == group.tenant
+        && (silence.selector.is_none() || is_same_selector(silence.selector.as_deref(), group.selector.as_deref()));
     let matches = || parse_selector(&silence.matchers).is_ok_and(|all| all.matches(&Labels::new(alert.labels.clone())));
     (is_own || (group.tenant.is_empty() && silence.covers_mesh)) && matches()
 }
@@ -168,7 +169,7 @@ fn summary(groups: &[GroupStatus], delivery: &Delivery) -> String {
     let reason = if names.is_empty() { String::new() } else { format!("; failing: {}", names.join(", ")) };
     format!(
         "{loaded} loaded, {evaluated} evaluated, {failing} failing\n{firing} firing, {pending} pending\n\
-         delivered to {working} of {}{reason}\n",
+         no known failure at {working} of {}{reason}\n",
         counted(delivery.receivers.len(), "receiver")
     )
 }

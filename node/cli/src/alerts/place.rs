@@ -73,7 +73,7 @@ impl Ruler {
 }
 
 /// Returns the route of a namespace, or of a group in it.
-pub(crate) fn path_of(namespace: &str, group: Option<&str>) -> String {
+pub(super) fn path_of(namespace: &str, group: Option<&str>) -> String {
     let names = [namespace].into_iter().chain(group);
     names.fold(GROUPS_PATH.to_owned(), |path, name| format!("{path}/{}", utf8_percent_encode(name, NON_ALPHANUMERIC)))
 }

@@ -35,7 +35,8 @@ impl Trial {
 
 fn row(trial: &receivers::Trial) -> Vec<String> {
     let result = trial.answer.as_ref().map_or(trial.result.clone(), |answer| format!("{}: {answer}", trial.result));
-    let state = if trial.delivered { "delivered" } else { "failed" };
+    let success = if trial.unconfirmed { "accepted" } else { "delivered" };
+    let state = if trial.delivered { success } else { "failed" };
     [&trial.name, trial.kind.word(), state, &result].map(printable).to_vec()
 }
 

@@ -155,6 +155,13 @@ fn examine(remote: &Remote, step: Step, classes: &Classes<'_>, mesh: &Comparison
         return Ok(Step { harm: keeps_less.then_some("its new class keeps less"), ..step });
     }
     let effects = remote.preview(&step)?;
+    // These previews have only checked the steps on the way.
+    if step.interim_archive().is_some() {
+        return Ok(Step {
+            harm: Some("after the notice period, the records beyond the archive's term are deleted"),
+            ..step
+        });
+    }
     let limits_queries = *kind == Kind::Limit && Limit::named(name).is_ok_and(|limit| !limit.is_for_pushes());
     let harm = match step.before.as_ref().and_then(|before| before.text("action")) {
         Some(action) if !["drop", "sample"].contains(&action) => Some("its present redaction ends"),

@@ -1,21 +1,21 @@
-//! Turns the change of an object into requests to the routes of its kind, and sends them.
+//! Turns changes into batches, or into requests to the routes of their kind, and sends them.
 
-use std::thread;
-
-use logmesh_api::alerts::groups::{AS_WRITTEN, GroupSpec};
 use logmesh_api::alerts::receivers;
 use logmesh_api::changes::{Effect, USER_HEADER};
-use logmesh_api::objects::{COMPARE_PATH, Comparison, Key, Kind, OWNERS_PATH, Object, Ownership};
+use logmesh_api::objects::{
+    BATCH_OBJECTS_MAX, BATCH_PATH, Batch, BatchProgress, COMPARE_PATH, Comparison, Key, Kind, OWNERS_PATH, Object,
+    Ownership,
+};
 use logmesh_api::retention::{ASSIGNMENTS_PATH, CLASSES_PATH};
-use logmesh_api::{dashboards, fields, limits, rules, settings, views};
+use logmesh_api::{limits, rules, settings};
 use logmesh_protocol::retention::DEFAULT_NAME;
+use logmesh_runtime::config::parse_duration;
 use serde_json::json;
 use ureq::http::StatusCode;
 
 use super::files::Wanted;
 use super::reason;
 use crate::Failure;
-use crate::alerts::path_of;
 use crate::client::{Client, ClientError};
 use crate::consent::{Request, user};
 use crate::output::printable;
@@ -70,20 +70,40 @@ impl Remote {
                 if step.removes { Request::Delete(path, parameters) } else { Request::Post(path, parameters) };
             Ok(request.preview(&self.0, &[])?.unwrap_or(Effect { harmful: true, ..Effect::default() }))
         };
-        if step.concerns_logs() { step.calls().iter().map(preview).collect() } else { Ok(Vec::new()) }
+        let mut calls = if step.concerns_logs() { step.calls() } else { Vec::new() };
+        // A node accepts the last one only after the others.
+        calls.pop_if(|_| step.interim_archive().is_some());
+        calls.iter().map(preview).collect()
     }
 
-    /// Performs the steps kind by kind. Those that concern logs keep their order.
-    pub(super) fn perform(&self, steps: &[&Step]) -> Result<(), Failure> {
-        for steps in steps.chunk_by(|one, next| one.object.key.kind == next.object.key.kind) {
-            let parts = steps.chunks(steps.len().div_ceil(if steps[0].concerns_logs() { 1 } else { REQUESTS_MAX }));
-            let send = |part: &[&Step]| part.iter().try_for_each(|step| self.send(step));
-            thread::scope(|scope| {
-                let threads = Vec::from_iter(parts.map(|part| scope.spawn(move || send(part))));
-                threads.into_iter().try_for_each(|thread| thread.join().expect("a request does not panic"))
-            })?;
+    /// Performs writes, or removals, in their order.
+    pub(super) fn perform(&self, mut steps: &[&Step]) -> Result<(), Failure> {
+        // Groups need the fields of an earlier request.
+        let stage = |step: &Step| (step.object.key.kind.is_batched(), step.object.key.kind == Kind::Field);
+        while let Some(first) = steps.first() {
+            let alike = steps.iter().take(BATCH_OBJECTS_MAX).take_while(|step| stage(step) == stage(first)).count();
+            let done = if first.object.key.kind.is_batched() {
+                self.send_batch(&steps[..alike])?
+            } else {
+                self.send(first).map(|()| 1)?
+            };
+            steps = &steps[done.clamp(1, alike)..];
         }
         Ok(())
+    }
+
+    /// Returns the number of steps that the node has made.
+    fn send_batch(&self, steps: &[&Step]) -> Result<usize, Failure> {
+        let sent = |bytes: &mut usize, step: &&Step| {
+            let fits = *bytes < REQUEST_BYTES;
+            *bytes += json!(step.object).to_string().len();
+            fits.then(|| step.object.clone())
+        };
+        let batch = Batch { objects: steps.iter().scan(0, sent).collect(), remove: steps[0].removes };
+        let answer = self.0.post(BATCH_PATH, &[], &[], json!(batch).to_string().as_bytes())?.accepted(&self.0);
+        let BatchProgress { done } =
+            answer.map_err(|error| Failure::NotDone(printable(&error.to_string())))?.json(&self.0)?;
+        Ok(done)
     }
 
     fn send(&self, step: &Step) -> Result<(), Failure> {
@@ -103,6 +123,12 @@ impl Remote {
 }
 
 impl Step {
+    /// Returns the present `keep` of the default class, if its archive gets a shorter term. A node refuses that until `keep` has shrunk.
+    pub(super) fn interim_archive(&self) -> Option<&str> {
+        let keep = self.before.as_ref().filter(|it| it.key.name == DEFAULT_NAME)?.text("keep")?;
+        (parse_duration(self.object.text("archive")?).ok()? < parse_duration(keep).ok()?).then_some(keep)
+    }
+
     fn concerns_logs(&self) -> bool {
         matches!(self.object.key.kind, Kind::Rule | Kind::Class | Kind::Assignment | Kind::Limit)
     }
@@ -121,26 +147,16 @@ impl Step {
             call
         };
         vec![match kind {
-            Kind::Field => with_content(fields::PATH, &[("selector", scope)]),
             Kind::Rule => with_content(rules::PATH, &[replace]),
             Kind::Class => return self.saving_class(),
             Kind::Assignment => with_content(ASSIGNMENTS_PATH, &[("tenant", tenant), ("selector", scope)]),
             Kind::Limit => with_content(limits::PATH, &[("tenant", tenant)]),
-            Kind::View => with_content(views::PATH, &[("team", scope)]),
             Kind::Receiver => {
                 let mut body = json!(object.content);
                 body["name"] = json!(name);
                 Call { body: body.to_string(), ..Call::new(receivers::PATH, &[replace]) }
             }
-            Kind::Group => {
-                let group: GroupSpec = object.read().expect("the object was made from a group");
-                Call { body: group.to_yaml(), ..Call::new(&path_of(scope, None), &[AS_WRITTEN]) }
-            }
-            Kind::Dashboard => {
-                let body = json!({ "dashboard": object.content }).to_string();
-                Call { body, ..Call::new(dashboards::PATH, &[("team", scope)]) }
-            }
-            Kind::Other(_) => return Vec::new(),
+            Kind::Field | Kind::Group | Kind::Dashboard | Kind::View | Kind::Other(_) => return Vec::new(),
         }]
     }
 
@@ -153,25 +169,24 @@ impl Step {
             return vec![Call::new(CLASSES_PATH, &[class, keep, budget, archive])];
         }
         let changes = |field: &str| self.fields.iter().any(|name| name == field);
-        let terms =
-            (changes("budget") || changes("archive")).then(|| Call::new(CLASSES_PATH, &[class, budget, archive]));
+        let (terms, interim) =
+            (|term| Call::new(CLASSES_PATH, &[class, budget, ("archive", term)]), self.interim_archive());
+        // The stored term of an archive can be shorter than the listed one, which is at least `keep`.
+        let first = (changes("budget") || changes("archive") || archive.1 != "none")
+            .then(|| terms(interim.unwrap_or(archive.1)));
         let setting =
             changes("keep").then(|| Call::new(settings::PATH, &[("name", "mesh.retention"), ("value", keep.1)]));
-        terms.into_iter().chain(setting).collect()
+        first.into_iter().chain(setting).chain(interim.map(|_| terms(archive.1))).collect()
     }
 
     fn removal(&self) -> Option<Call> {
-        let Object { key: Key { kind, tenant, scope, name }, id, .. } = &self.object;
+        let Key { kind, tenant, scope, name } = &self.object.key;
         Some(match kind {
-            Kind::Field => Call::new(fields::PATH, &[("id", id)]),
             Kind::Rule => Call::new(rules::PATH, &[("name", name)]),
             Kind::Assignment => Call::new(ASSIGNMENTS_PATH, &[("tenant", tenant), ("selector", scope)]),
             Kind::Limit => Call::new(limits::PATH, &[("tenant", tenant), ("name", name)]),
             Kind::Receiver => Call::new(receivers::PATH, &[("name", name)]),
-            Kind::Group => Call::new(&path_of(scope, Some(name)), &[]),
-            Kind::Dashboard => Call::new(dashboards::PATH, &[("id", id)]),
-            Kind::View => Call::new(views::PATH, &[("id", id)]),
-            Kind::Class | Kind::Other(_) => return None,
+            Kind::Field | Kind::Group | Kind::Dashboard | Kind::View | Kind::Class | Kind::Other(_) => return None,
         })
     }
 }
@@ -189,5 +204,5 @@ impl Call {
     }
 }
 
-/// Maximum requests at a time: the connections that the client keeps open.
-const REQUESTS_MAX: usize = 3;
+/// The size after which a request gets no further object. A node takes less at once, and the rest is sent again.
+const REQUEST_BYTES: usize = 256 << 10;

@@ -22,4 +22,7 @@ pub struct Quoted {
 impl Quoted {
     /// The name of the metadata that has this as JSON, in the history of alerts.
     pub const NAME: &str = "quoted";
+    /// The name of the metadata with the ids of the erasures whose records were already hidden. These erasures spare the quote.
+    /// Releases before disk format 7 ignore it.
+    pub const WITHOUT: &str = "quoted_without";
 }

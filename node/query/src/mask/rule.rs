@@ -175,13 +175,15 @@ impl Rule {
     }
 
     fn is_quote(&self, rows: &Rows, row: usize) -> bool {
-        let quoted = || {
-            let (_, json) =
-                metadata_pairs(rows.metadata_of(row)).into_iter().find(|(name, _)| *name == Quoted::NAME)?;
-            serde_json::from_str(json).ok()
+        let value_of = |wanted: &str| {
+            metadata_pairs(rows.metadata_of(row))
+                .into_iter()
+                .find_map(|(name, value)| (name == wanted).then_some(value))
         };
-        let at = rows.timestamps[row];
-        self.time.overlaps(at, at) && quoted().is_some_and(|quoted| self.covers_quote(&quoted))
+        let (at, quoted) = (rows.timestamps[row], || serde_json::from_str(value_of(Quoted::NAME)?).ok());
+        self.time.overlaps(at, at)
+            && quoted().is_some_and(|quoted| self.covers_quote(&quoted))
+            && !value_of(Quoted::WITHOUT).is_some_and(|ids| ids.contains(&self.id.to_string()))
     }
 
     /// Returns whether this is a rule for quotes, and text from `quoted` may come from the deleted records.

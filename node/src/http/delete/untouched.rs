@@ -41,6 +41,7 @@ pub(super) async fn places(app: &App, requests: &[RequestStatus]) -> Result<Vec<
         places.extend(is_narrow.then(|| found(Place::OtherEntries, DIVIDED.to_owned())));
         places.extend(with_texts(app).await?);
     }
+    places.extend(app.alerts.keeper.class().map(|_| named(Place::Saved, KEPT)));
     places.extend(members.or_else(|| forwarders(app)));
     let (versions, unlisted) = tokio::join!(versions(app, &rows), unlisted_copies(app));
     places.extend(versions.into_iter().chain(unlisted));
@@ -149,6 +150,7 @@ const UNMATCHED: &str = "A query erases only the entries that it matches. The sa
                          labels or metadata.";
 const SAVED: &str = "A query leaves its text in the audit trail, and in rules, views, dashboards, silences and the queries of baselines. \
                      `logmesh delete --text` also searches these.";
+const KEPT: &str = "Kept charts lose the labels that came from the entries, but their numbers may still count them.";
 const UNCOVERED: &str = "A text stays in the entries of other tenants, in those that arrive and are dated after its request, and in \
                          other spellings or encodings, such as Base64 or a search for a part of it.";
 const DIVIDED: &str = "A text that was deleted before the mesh wrote disk format 7 stays where colour codes or the escapes of \

@@ -9,6 +9,7 @@ use axum::response::Response;
 use logmesh_alerts::preview::Replay;
 use logmesh_alerts::rule::Group;
 use logmesh_alerts::rule::source::Translator;
+use logmesh_logql::is_same_selector;
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::clock::Clock;
 use serde_json::json;
@@ -32,7 +33,7 @@ pub(in super::super) async fn preview(State(app): State<SharedApp>, request: Htt
     let range = TimeRange { start: range.start.min(now), end: range.end.min(now) };
     let mut scope = request.scope.clone();
     if let Some(team) = group.spec.owner() {
-        if scope.selector.is_some() && scope.owner.as_ref() != Some(team) {
+        if scope.selector.is_some() && !is_same_selector(scope.owner.as_deref(), Some(team)) {
             return Err(Refused::new(StatusCode::FORBIDDEN, "this token cannot test the rules of another team"));
         }
         (scope.selector, scope.owner) = (Some(team.clone()), Some(team.clone()));

@@ -272,6 +272,10 @@ fn files() -> Vec<Route> {
             .about("Lists the objects of the mesh, and says which of the given ones differ. Changes nothing.")
             .takes(json::<Vec<objects::Object>>())
             .gives(json::<objects::Comparison>()),
+        post(ON_MEMBER, objects::BATCH_PATH, http::objects::change, "change_objects")
+            .about("Saves or removes the first of the given objects with one change, and says how many.")
+            .takes(json::<objects::Batch>())
+            .gives(json::<objects::BatchProgress>()),
         get(LIST, objects::OWNERS_PATH, http::objects::list, "list_owners")
             .about("Lists the objects that files manage, without their content.")
             .gives(json::<Vec<objects::Object>>()),

@@ -16,8 +16,8 @@ use logmesh_experiment::quality;
 use serde_json::{Map, Value};
 
 use super::shapes::{
-    AlertHistory, Bare, Comparison, Completions, LevelCounts, LineAmongOthers, Lines, Percentiles, QueryResult, Slice,
-    Validity, ValueCounts, Wrapped,
+    AlertHistory, Bare, Comparison, Completions, KeptChart, LevelCounts, LineAmongOthers, Lines, Percentiles,
+    QueryResult, Slice, Validity, ValueCounts, Wrapped,
 };
 use crate::app::SharedApp;
 use crate::http::route::{
@@ -55,6 +55,18 @@ fn searches() -> Vec<Route> {
             .with(&RANGE)
             .with(&[LIMIT, text("rule", "The name of a rule."), flag("mesh", "Adds those of the mesh, for admins.")])
             .gives(json::<AlertHistory>()),
+        get(READ, "/logmesh/v1/samples", read::samples::samples, "read_samples")
+            .about("Returns the kept samples of a recording rule.")
+            .with(&RANGE)
+            .with(&[
+                text("rule", "The name of the rule.").required("lines"),
+                text("namespace", "Its namespace, if several rules have the name."),
+                text("group", "Its group."),
+                typed::<u32>("namesake", "The number of earlier rules of this name in the group."),
+                text("step", "The least length of a point.").like("1h"),
+                text("combine", "`mean` (default), `sum`, `min` or `max` of the samples of a point.").like("sum"),
+            ])
+            .gives(json::<Bare<KeptChart>>()),
         post(READ, preview::PREVIEW_PATH, read::preview::preview, "test_rules")
             .about("Says when the rules of a group would have fired.")
             .with(&RANGE)

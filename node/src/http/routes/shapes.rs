@@ -195,6 +195,27 @@ pub(super) struct AlertHistory {
 }
 
 #[derive(JsonSchema)]
+pub(super) struct KeptChart {
+    /// The length of a point in seconds.
+    step: f64,
+    points: Vec<KeptPoint>,
+    /// The series, as in a matrix of Loki.
+    result: Vec<Value>,
+    /// Whether older samples are still being made from the logs.
+    filling: bool,
+    /// The retention of samples. Null until an admin sets it.
+    keep: Option<String>,
+}
+
+#[derive(JsonSchema)]
+struct KeptPoint {
+    /// Its end in seconds since the epoch.
+    time: f64,
+    /// `complete`, `incomplete` or `gap`.
+    state: String,
+}
+
+#[derive(JsonSchema)]
 struct Whole {
     complete: bool,
 }

@@ -59,7 +59,9 @@ pub(crate) async fn history(State(app): State<SharedApp>, caller: Caller, uri: U
     }
     let scope = scope(&app, caller, &params).await?;
     app.limiter.readers(&scope.charged).start_request()?;
-    let wanted = Wanted { scope, rule: params.first("rule"), range, limit };
+    let groups = app.alerts.ruler.groups(&scope.tenants, scope.owner.as_deref());
+    let teams = groups.iter().filter_map(|group| group.stored.selector.clone()).collect();
+    let wanted = Wanted { scope, teams, rule: params.first("rule"), range, limit };
     let (events, completeness) = history::read(&app.queries, wanted).await?;
     let mut fields = missing::fields(&completeness);
     fields.insert("complete".to_owned(), completeness.complete.into());
@@ -86,7 +88,9 @@ async fn statuses(app: &App, caller: Caller, params: &Params) -> Result<Vec<Grou
     let (namespaces, names) = (values(params, "file"), values(params, "rule_group"));
     let mut groups = ruler.groups(&scope.tenants, scope.owner.as_deref());
     groups.retain(|group| is_among(&namespaces, &group.stored.namespace) && is_among(&names, &group.stored.spec.name));
-    Ok(ruler.statuses(&app.alerts.duties, groups).await)
+    let mut statuses = ruler.statuses(&app.alerts.duties, groups.clone()).await;
+    app.alerts.keeper.add_failures(&app.alerts.duties, &groups, &mut statuses).await;
+    Ok(statuses)
 }
 
 /// Returns the tenants of the request. With `mesh=true`, admins also get the alerts about the mesh itself. Grafana would

@@ -121,6 +121,9 @@ export async function readRules(signal: AbortSignal): Promise<Rule[]> {
   });
 }
 
+export const readAlerts = async (signal: AbortSignal): Promise<Alert[]> =>
+  (await request("prometheus/api/v1/alerts", withMesh(), { signal }).then(readReply<{ alerts: Alert[] }>)).data.alerts;
+
 export const readSilences = (signal: AbortSignal): Promise<Silence[]> => getJson("logmesh/v1/alerts/silences", signal);
 
 export const readReceivers = async (signal: AbortSignal): Promise<Receiver[]> =>

@@ -5,6 +5,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { Dialog } from "../dialog";
 import { plural } from "../format";
+import { KeptWarning } from "../kept/dialog";
 import { Unmatched } from "../matching";
 import { OwnerWarning } from "../owners";
 import { hasStatus } from "../send";
@@ -92,6 +93,7 @@ function Form({ rule, saved, close }: Opened & { close: () => void }): VNode {
   const alone = isValid ? textOf({ ...group, rules: [group.rules[saved.at]] }) : null;
   return (
     <>
+      <KeptWarning labels={rule.labels} />
       <OwnerWarning kind="group" scope={rule.group.file} name={rule.group.name} />
       <Fields {...{ edit, change, saved, isAlert }} />
       <Origin rule={rule} />

@@ -1,8 +1,9 @@
-// The rules with their states. Those that need attention come first.
+// The rules with their states. Those that need attention come first, and the healthy built-in ones share a row.
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { count, length, visible } from "../format";
+import { count, length, plural, visible } from "../format";
+import { KeptButton } from "../kept/dialog";
 import { OwnerMark, OwnerWarning } from "../owners";
 import { placeOf } from "../search";
 import { mayTry } from "../session";
@@ -26,7 +27,17 @@ export function stateOf({ health, type, state, matching }: Rule): Shown {
 
 const collator = new Intl.Collator("en", { numeric: true });
 
-export function Rules({ rules, showHistory }: { rules: Rule[]; showHistory: (name: string) => void }): VNode {
+const isLate = ({ health, lastEvaluation, group }: Rule): boolean =>
+  health !== "unknown" && Date.now() - Date.parse(lastEvaluation) > 2000 * group.interval + 60e3;
+
+interface RulesProps {
+  rules: Rule[];
+  /** Whether they are the result of a search, which shows each. */
+  isSearched: boolean;
+  showHistory: (name: string) => void;
+}
+
+export function Rules({ rules, isSearched, showHistory }: RulesProps): VNode {
   const [only, setOnly] = useState<Shown | null>(null);
   const [open, setOpen] = useState("");
   const counts = STATES.map(state => [state, rules.filter(rule => stateOf(rule) === state).length] as const);
@@ -37,6 +48,13 @@ export function Rules({ rules, showHistory }: { rules: Rule[]; showHistory: (nam
       STATES.indexOf(stateOf(a)) - STATES.indexOf(stateOf(b)) ||
       +isAboutMesh(a) - +isAboutMesh(b) ||
       collator.compare(a.name, b.name),
+  );
+  const isFolded = (rule: Rule) => !isSearched && isAboutMesh(rule) && stateOf(rule) === "normal" && !isLate(rule);
+  const row = (rule: Rule) => (
+    <li key={rule.key} class={open === rule.key ? "open" : ""}>
+      <Summary rule={rule} isOpen={open === rule.key} toggle={() => setOpen(open === rule.key ? "" : rule.key)} />
+      {open === rule.key && <Details rule={rule} showHistory={showHistory} />}
+    </li>
   );
   return (
     <section aria-label="Rules">
@@ -56,30 +74,45 @@ export function Rules({ rules, showHistory }: { rules: Rule[]; showHistory: (nam
           ))}
       </header>
       {!shown.length && <p class="note">No rule matches.</p>}
-      <Rows items={shown}>
-        {rule => (
-          <li key={rule.key} class={open === rule.key ? "open" : ""}>
-            <Summary rule={rule} isOpen={open === rule.key} toggle={() => setOpen(open === rule.key ? "" : rule.key)} />
-            {open === rule.key && <Details rule={rule} showHistory={showHistory} />}
-          </li>
-        )}
-      </Rows>
+      <Rows items={shown.filter(rule => !isFolded(rule))}>{row}</Rows>
+      {shown.some(isFolded) && <BuiltIn rows={shown.filter(isFolded).map(row)} />}
     </section>
   );
 }
 
+function BuiltIn({ rows }: { rows: VNode[] }): VNode {
+  const [isOpen, setOpen] = useState(false);
+  return (
+    <ul class="entries built-in">
+      <li>
+        <Badge state="normal" />
+        <div class="what">
+          <button type="button" class="brief" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+            <Arrow />
+            {plural(rows.length, "built-in rule")} about the mesh
+          </button>
+        </div>
+      </li>
+      {isOpen && rows}
+    </ul>
+  );
+}
+
+const Arrow = (): VNode => (
+  <svg class="i small" aria-hidden="true" viewBox="0 0 16 16">
+    <path d="m6 4 4 4-4 4" />
+  </svg>
+);
+
 function Summary({ rule, isOpen, toggle }: { rule: Rule; isOpen: boolean; toggle: () => void }): VNode {
   const { name, group, health, lastError, lastEvaluation, matching, alerts = [] } = rule;
-  const isLate = health !== "unknown" && Date.now() - Date.parse(lastEvaluation) > 2000 * group.interval + 60e3;
   const isOwnGroup = group.file === NAMESPACE && group.name === name;
   return (
     <>
       <Badge state={stateOf(rule)} />
       <div class="what">
         <button type="button" class="brief" aria-expanded={isOpen} onClick={toggle}>
-          <svg class="i small" aria-hidden="true" viewBox="0 0 16 16">
-            <path d="m6 4 4 4-4 4" />
-          </svg>
+          <Arrow />
           <bdi class="name">
             {cut(name)} {alerts.length > 1 && <span class="dim">({count(alerts.length)})</span>}
           </bdi>
@@ -94,7 +127,7 @@ function Summary({ rule, isOpen, toggle }: { rule: Rule; isOpen: boolean; toggle
         )}
       </div>
       <bdi class="group dim wide">{cut(isOwnGroup ? "" : `${group.file} / ${group.name}`)}</bdi>
-      <span class={`when${isLate ? " lacking" : ""}`}>
+      <span class={`when${isLate(rule) ? " lacking" : ""}`}>
         {health === "unknown" ? "not yet evaluated" : `${ago(lastEvaluation)} ago`}
         {group.node && health !== "unknown" && <span class="wide"> on {visible(group.node)}</span>}
       </span>
@@ -138,6 +171,7 @@ function Details({ rule, showHistory }: { rule: Rule; showHistory: (name: string
         )}
       </dl>
       <div class="acts">
+        <KeptButton rule={rule} />
         <Link to={isAboutMesh(rule) ? null : placeOf(new URLSearchParams({ query, since: "6h", show: "time" }))}>
           Chart
         </Link>

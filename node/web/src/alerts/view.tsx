@@ -1,13 +1,14 @@
 // The view of alerts: what fires, the rules, the silences and the history.
 
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { FindBar } from "../findbar";
 import { count, plural, visible } from "../format";
 import { caller, mayTry } from "../session";
 import { ActiveAlerts, alertsOf } from "./active";
 import { isAboutMesh, readReceivers, readRules, readSilences, type Receiver, type Rule, type Silence } from "./api";
 import { EditDialog } from "./edit";
+import { known } from "./firing";
 import { History } from "./history";
 import { changes, failure, Problem, usePolled } from "./parts";
 import { Delivery } from "./receivers";
@@ -23,6 +24,10 @@ export function Alerts(): VNode {
   const silences = usePolled(readSilences, PAUSE, changes.value);
   const receivers = usePolled(readReceivers, PAUSE, changes.value);
   const unread = error ?? silences.error ?? receivers.error;
+  useEffect(() => {
+    if (error || silences.error) known.value = null;
+    else if (rules && silences.data) known.value = [rules, silences.data];
+  }, [rules, error, silences]);
   return (
     <main class="mesh alerts">
       <h1 class="sr">Alerts</h1>
@@ -64,7 +69,7 @@ function Lists({ rules, silences }: { rules: Rule[]; silences?: Silence[] }): VN
         <ActiveAlerts alerts={alerts} silences={silences ?? []} />
       )}
       {rules.every(isAboutMesh) && <NoRules />}
-      {rules.length > 0 && <Rules rules={shown} showHistory={showHistory} />}
+      {rules.length > 0 && <Rules rules={shown} isSearched={words.length > 0} showHistory={showHistory} />}
       {silences && <Silences silences={silences} />}
       <History {...{ rules, only, isWanted }} showAll={() => setOnly("")} />
     </>

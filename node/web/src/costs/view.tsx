@@ -99,7 +99,7 @@ function State({ reply, error }: Asked): VNode {
   return (
     <div class={`answer ${kind}`} role="status">
       <p>
-        <b>{word}</b> {[...causes, ...(data?.notes ?? [])].map(sentence).join(" ")}{" "}
+        {kind ? <b>{word}</b> : word} {[...causes, ...(data?.notes ?? [])].map(sentence).join(" ")}{" "}
         {data && "Sizes are those of the lines, before compression and copies."}
       </p>
     </div>

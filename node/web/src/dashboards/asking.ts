@@ -21,8 +21,6 @@ export interface Outcome {
   sample?: "Sampled" | "Estimated";
   /** Whether the last seconds of forwarders may be on the way. */
   isRecent?: boolean;
-  /** When its refresh began. The outcome is still shown for a moment during the next one. */
-  asked: number;
 }
 
 /** The outcome of each panel on the page; none while it waits for one. */
@@ -75,7 +73,6 @@ export function useOutcome(content: Content, frame: Frame, isCounted: boolean) {
 }
 
 async function outcomeOf({ content, frame, signal, isEstimate }: Omit<Asking, "note">): Promise<Outcome> {
-  const { asked } = frame;
   for (let failures = 0; ; failures++) {
     const said: Completeness[] = [];
     try {
@@ -83,12 +80,12 @@ async function outcomeOf({ content, frame, signal, isEstimate }: Omit<Asking, "n
       const answer = await askPanel({ content, frame, signal, isEstimate, note: reply => said.push(reply) });
       const isRecent = said.some(({ forwarders }) => forwarders === "recent");
       const gaps = [...new Set(said.flatMap(gapsOf))];
-      if (isEstimate) return { answer, gaps: [...gaps, ESTIMATED], sample: "Estimated", isRecent, asked };
+      if (isEstimate) return { answer, gaps: [...gaps, ESTIMATED], sample: "Estimated", isRecent };
       const isSampled = doubtsOf(said).some(({ reason }) => reason === "sampled");
-      return { answer, gaps, sample: isSampled ? "Sampled" : undefined, isRecent, asked };
+      return { answer, gaps, sample: isSampled ? "Sampled" : undefined, isRecent };
     } catch (error) {
       if (!hasStatus(error, 429) || failures >= PAUSES.length)
-        return { error: (error as Error).message, gaps: [], asked };
+        return { error: (error as Error).message, gaps: [] };
       await new Promise(done => setTimeout(done, PAUSES[failures]));
     }
   }

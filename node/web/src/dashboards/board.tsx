@@ -4,8 +4,8 @@ import { useSignal } from "@preact/signals";
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { Select } from "../alerts/parts";
-import { NoNode, useDelay } from "../answer";
-import { moment, plural, visible } from "../format";
+import { Complete, NoNode, useDelay } from "../answer";
+import { plural, visible } from "../format";
 import { Icon } from "../icon";
 import { members, silentSince } from "../members";
 import type { Shared } from "../plot";
@@ -141,12 +141,7 @@ function Completeness({ frame }: { frame: Frame }): VNode | null {
       {failed > 0 && <b>{among(failed)} failed. </b>}
       {lacking > 0 && <b>Lines may be missing in {among(lacking)}. </b>}
       {[...new Set(done.flatMap(({ gaps }) => gaps))].slice(0, GAPS_MAX).map(sentence).join(" ")}
-      {!isLoading && !failed && !lacking && (
-        <>
-          <b>Complete.</b> All panels include everything that any {isRecent ? "member" : "node"} acknowledged before{" "}
-          {moment(frame.asked)}.{isRecent && " The last seconds of forwarders may be on the way."}
-        </>
-      )}
+      {!isLoading && !failed && !lacking && <Complete asked={frame.asked} isRecent={isRecent} />}
     </Bar>
   ));
 }

@@ -6,6 +6,7 @@ import { useEffect, useId, useState } from "preact/hooks";
 import { Problem, Select } from "../alerts/parts";
 import type { Unit } from "../fields";
 import { ALL, lex, selector } from "../logql";
+import { isInMenu, More } from "../more";
 import { BY_MAX, COUNT, isName, type Measure, MEASURES, needsNumbers } from "../question";
 import { isMetric } from "./answers";
 import { type Content, type Kind, KINDS, NAME_MAX } from "./api";
@@ -157,12 +158,13 @@ export function PanelFields({ draft, setDraft, frame, children }: PanelFieldsPro
         <span>Show as</span>
         <div class="line">
           <span class="switch" role="group" aria-label="Show as">
-            {kinds.map(one => (
+            {kinds.filter(one => !isInMenu(one, kind)).map(one => (
               <button key={one} type="button" aria-pressed={one === kind} onClick={() => change({ kind: one })}>
                 {KINDS[one]}
               </button>
             ))}
           </span>
+          <More options={kinds.map(one => [one, KINDS[one]])} chosen={kind} choose={to => change({ kind: to })} />
         </div>
         {kind !== "heading" && (
           <>

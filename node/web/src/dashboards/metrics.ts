@@ -81,7 +81,7 @@ export async function askMetrics(asking: Asking): Promise<Answer> {
         kind !== "table" || !content.more ? first : legend && !legend.includes("{{") ? legend : `${first} ${at + 1}`,
       scale: scaleOf(content, query),
     })),
-    rows: series.map(({ labels, row }) => ({ labels, values: row })),
+    rows: series.map(({ labels, own, row }) => ({ labels, own, values: row })),
     chart: isChart ? { curves: series, points: results[0].points!, isAdditive } : undefined,
     isLowestFirst,
     linesOf: results.every(({ query }) => linesOf(query, {})) ? linesAmong(series, !reduce, asking) : null,
@@ -152,13 +152,13 @@ function reduced(curve: Curve, reduce: string): number | undefined {
 /** Lists the series of all queries. With a legend or several queries, each gets a name that no other has. */
 function named(results: Result[], reduce: string): Series[] {
   const [{ legend: only }] = results;
-  const column = (results.length === 1 && /^\{\{\s*(\w+)\s*\}\}$/.exec(only ?? "")?.[1]) || "series";
+  const column = (results.length === 1 && /^\{\{\s*([\w./@-]+)\s*\}\}$/.exec(only ?? "")?.[1]) || "series";
   const counts = new Map<string, number>();
   return results.flatMap(({ query, legend, curves }, at) =>
     curves.map(({ labels: own, values }) => {
       const series = { own, values, query, labels: own, row: [reduced({ labels: own, values }, reduce)] };
       const labels = new Map(Object.entries(own));
-      const written = legend?.replace(/\{\{\s*(\w+)\s*\}\}/g, (_, name) => labels.get(name) ?? "").trim();
+      const written = legend?.replace(/\{\{\s*([\w./@-]+)\s*\}\}/g, (_, name) => labels.get(name.replace(/\W/g, "_")) ?? "").trim();
       if (results.length === 1 && !written && (!legend || curves.length === 1)) return series;
       const name = written || (labels.size ? nameOf(own, [...labels.keys()]) : `Query ${at + 1}`);
       const n = (counts.get(name) ?? 0) + 1;

@@ -1,11 +1,12 @@
-// A panel: its title, whether its answer is current and complete, and the answer.
+// A panel: its title, its answer, and a mark if that is not current or not complete.
 
 import type { ComponentChildren, VNode } from "preact";
-import { useMemo } from "preact/hooks";
+import { useEffect, useMemo } from "preact/hooks";
 import { useDelay } from "../answer";
-import { moment, visible } from "../format";
+import { visible } from "../format";
 import { estimated } from "../gaps";
 import { Unmatched } from "../matching";
+import { markUsed } from "../more";
 import type { Shared } from "../plot";
 import type { Place } from "../search";
 import { sentence } from "../translation";
@@ -58,6 +59,7 @@ function Answered({ content, frame, shared, isPreview, grip, menu }: PanelProps)
   const title = titleOf(content, frame);
   const { answer, error } = outcome ?? {};
   const search = useMemo(() => searchIfValid(content, frame), [content, frame]);
+  useEffect(() => answer?.quality && markUsed("quality"), [answer]);
   // Moving a panel or a pointer draws nothing again.
   const drawing = useMemo(() => answer && <Drawing {...{ content, title, answer, shared }} />, [answer, title]);
   return (
@@ -109,9 +111,5 @@ function State({ outcome, isWaiting }: { outcome?: Outcome; isWaiting: boolean }
     <span class="state lacking" title={`Lines may be missing. ${gaps.map(sentence).join(" ")}`}>
       {(gaps.length === 1 && outcome.sample) || "Incomplete"}
     </span>
-  ) : (
-    <span class="state whole" title={`Complete as of ${moment(outcome.asked)}`}>
-      <span>Complete</span>
-    </span>
-  );
+  ) : null;
 }

@@ -6,6 +6,7 @@ import { Link } from "../alerts/active";
 import { cut } from "../alerts/parts";
 import { count, plural, visible } from "../format";
 import { gapsOf } from "../gaps";
+import { markUsed } from "../more";
 import { type Reply, tenant } from "../node";
 import { go, place, placeOf } from "../search";
 import { HOME } from "../send";
@@ -53,6 +54,7 @@ function Result({ design }: { design: Design }): VNode {
   useEffect(() => {
     const own = (running.current = new AbortController());
     const show = (result: Reply<Report> | Error) => own.signal.aborted || setAnswer({ design, result });
+    markUsed("experiments");
     evaluate(design, own.signal).then(show, show);
     return () => own.abort();
   }, [design]);
@@ -104,8 +106,8 @@ function Completeness({ reply }: { reply: Reply<Report> }): VNode {
   return (
     <div class={`answer${causes.length ? " warn" : ""}`}>
       <p>
-        <b>{causes.length ? "Lines may be missing, so there is no verdict." : "Complete."}</b>{" "}
-        {causes.map(sentence).join(" ") || "Includes everything that any node has acknowledged."}
+        {causes.length ? <b>Lines may be missing, so there is no verdict.</b> : "Complete."}{" "}
+        {causes.map(sentence).join(" ")}
       </p>
     </div>
   );

@@ -285,6 +285,7 @@ const WITHOUT_STORED_LOGS: &[&str] = &[
     "/{group}",
     "/alerts",
     "/history",
+    "/samples",
     "/test",
     "/words",
     "/why",

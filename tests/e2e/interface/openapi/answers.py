@@ -73,6 +73,8 @@ API = json.load(send("get", "/logmesh/v1/openapi.json"))
 close(API)
 ALL = {it["operationId"]: (path, method, it) for path, item in API["paths"].items() for method, it in item.items()}
 made = {name: check(*ALL[name], {}, body) for name, body in CHANGES.items()}
+KEPT = {"name": "g", "rules": [{"record": "lines", "expr": "vector(1)", "labels": {"logmesh_keep": "true"}}]}
+send("post", "/loki/api/v1/rules/kept", body=json.dumps(KEPT).encode())
 found = json.load(send("get", "/loki/api/v1/query_range", {"query": '{service_name="shop"}', "limit": 20}))
 time = found["data"]["result"][0]["values"][-1][0]
 address = check(*ALL["list_addresses"], {"time": time})["lines"][0]["address"]

@@ -12,7 +12,8 @@ await run(async open => {
       assert(members.every(({ owed_batches }) => !owed_batches));
     });
   const page = await open();
-  await page.getByText("3 of 3 nodes answered").waitFor();
+  await page.getByLabel("3 of 3 nodes are live").waitFor();
+  await page.getByText("Complete.").waitFor();
   await settled(page);
   await order("kill 1");
   const begun = Date.now();

@@ -27,7 +27,7 @@ await run(async open => {
   const page = await open(`${nodes[0]}/mesh`);
   await page.getByRole("link", { name: "Costs" }).click();
   const first = page.getByRole("region", { name: "By pattern" }).getByRole("listitem").first();
-  assert.match(await first.innerText(), /^ingress .*GET \/healthz[^]*\+20\d%\s+9,000/);
+  assert.match(await first.innerText(), /^ingress .*GET \/healthz[^]*\+20\d%\s+8,910/);
   await page.locator(".answer", { hasText: "Complete." }).waitFor();
   assert.match(await page.locator(".sum").innerText(), /Disks full \(estimate\)\s+Never/);
   await look(page, "light");
@@ -71,10 +71,10 @@ async function estimate(open, kept) {
   const shows = (selector, texts) =>
     eventually(async () => assert.deepEqual(await page.locator(selector).allTextContents(), texts));
   const numbers = n => [n + 10, n + 10, 200].map(n => n.toLocaleString("en"));
-  await shows(".tile .state", ["Sampled", "Sampled", "Complete"]);
+  await shows(".tile .state", ["Sampled", "Sampled"]);
   await shows(".tile strong", numbers(kept));
   for (const button of await page.getByRole("button", { name: "Estimate" }).all()) await button.click();
-  await shows(".tile .state", ["Estimated", "Estimated", "Complete"]);
+  await shows(".tile .state", ["Estimated", "Estimated"]);
   await shows(".tile strong", numbers(10 * kept));
   await look(page, "estimate");
 }

@@ -16,7 +16,7 @@ const written = n => n.toLocaleString("en");
 const shows = (locator, texts) => eventually(async () => assert.deepEqual(await locator.allTextContents(), texts));
 const number = (page, title, n) => shows(tile(page, title).locator("strong"), [written(n)]);
 const complete = (page, panels) =>
-  shows(page.locator(".tile:has(.body[aria-busy=false]) .state"), Array(panels).fill("Complete"));
+  eventually(async () => assert.equal(await page.locator(".tile:has(.body[aria-busy=false]):not(:has(.state))").count(), panels));
 const having = (records, status) => records.filter(({ line }) => new RegExp(`" ${status} `).test(line));
 
 async function call(path, body, headers = admin) {

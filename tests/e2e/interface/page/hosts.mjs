@@ -27,7 +27,7 @@ await run(async open => {
 
   const page = await signIn("/");
   await page.getByText("sent by the forwarder").waitFor();
-  await says(page, "#answer", /^Complete\. Includes everything that any member .* No forwarder is late/);
+  await says(page, "#answer", /^Complete, except for the last seconds of forwarders/);
   await order("kill 1");
   await eventually(async () => {
     await page.locator(".ask .go").click();

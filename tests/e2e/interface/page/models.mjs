@@ -178,6 +178,7 @@ async function compareWithSaved(page) {
 
   // The alert leads to the same comparison.
   await page.getByRole("link", { name: "Alerts" }).click();
+  assert(await page.getByRole("link", { name: "Experiments" }).isVisible(), "what was used has left the menu");
   const alert = page.getByRole("region", { name: "Active alerts" }).locator("li", { hasText: "field=income" });
   await alert.waitFor();
   await page.getByRole("link", { name: "Lines of Old", exact: true }).waitFor();

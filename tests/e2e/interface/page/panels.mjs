@@ -76,7 +76,7 @@ function watch(panels) {
 /** Returns the measured time, after checking that all panels have complete answers. */
 async function painted(page) {
   const time = await page.evaluate(() => window.took);
-  assert.equal(await page.locator(".state.whole").count(), PANELS.length);
+  assert.equal(await page.locator(".tile:has(.body[aria-busy=false]):not(:has(.state))").count(), PANELS.length);
   assert.equal(await page.locator(".tile .nothing").count(), 0);
   assert((await page.locator(".numbers strong").first().innerText()).replaceAll(",", "") >= LINES);
   return time;

@@ -34,7 +34,7 @@ await run(async open => {
   await dialog.getByLabel("Label", { exact: true }).fill("fraud");
   await page.keyboard.press("Enter");
   await tiles.getByRole("row", { name: /^All 800 10\.0% 88\.9%/ }).waitFor();
-  await eventually(async () => assert.deepEqual(await tiles.locator(".state").allInnerTexts(), ["Complete", "Complete"]));
+  await eventually(async () => assert.deepEqual(await page.locator("#answer, .state").allInnerTexts(), ["Complete."]));
 });
 
 /** Returns the lines of two versions. The new one is wrong for half of the orders from `fr`, and lacks some outcomes. */

@@ -12,7 +12,8 @@ await run(async open => {
   const count = test => records.filter(test).length;
   const page = await open();
   await finds(page, records.length);
-  await page.getByText("3 of 3 nodes answered").waitFor();
+  await page.getByLabel("3 of 3 nodes are live").waitFor();
+  await page.getByText("Complete.").waitFor();
   await look(page, "start");
   assert.equal(
     await page.locator(".levels button").first().locator("span").last().innerText(),

@@ -63,6 +63,7 @@ async function give(page) {
 async function silenceAndEdit(page) {
   await rows(page, "Rules").getByRole("button").click();
   await click(page, "Silence this rule");
+  await looks(page, "silence");
   await click(page, "Add the silence");
   await click(page, "Edit");
   assert.equal(await page.getByLabel("Threshold").inputValue(), "10");
@@ -71,6 +72,7 @@ async function silenceAndEdit(page) {
   await looks(page, "edit");
   await click(page, "Save the rule");
   await rows(page, "Active alerts").filter({ hasText: "is 3, above 2" }).getByText("silenced").waitFor();
+  await page.getByRole("link", { name: "1 silenced" }).waitFor();
   await looks(page, "silenced");
   // A later alert shows that the receiver works.
   await addRule("Later", 0);
@@ -91,6 +93,7 @@ async function seeNothing(page) {
   await page.getByText('You can read only the streams {team="pay"}, and there no line').waitFor();
   assert.doesNotMatch(await page.locator("main").innerText(), /spelling/);
   await looks(page, "panels");
+  assert.equal(await page.locator(".top .badge").count(), 0);
 }
 
 await run(async open => {

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use logmesh_api::dashboards::variables::is_name;
+use logmesh_api::dashboards::variables::is_key;
 use logmesh_api::dashboards::{BY_MAX, FIELD_COLUMNS_MAX, Kind, Panel};
 use regex::Regex;
 use serde_json::Value;
@@ -30,7 +30,7 @@ impl<'a> Transformations<'a> {
             *how == "count" || (counts_rows && *how == "sum" && (name == "Count" || calculation["alias"] == name))
         };
         let counts = with("aggregate").all(|(name, it)| list(&it["aggregations"]).all(|how| is_count(name, how)));
-        let fits = panel.more.is_empty() && (1..=BY_MAX).contains(&by.len()) && by.iter().all(|name| is_name(name));
+        let fits = panel.more.is_empty() && (1..=BY_MAX).contains(&by.len()) && by.iter().all(|name| is_key(name));
         if counts && fits {
             (panel.kind, panel.by) = (Kind::Table, by);
             self.left.retain(|it| it["id"] != "groupBy" && !(counts_rows && it["id"] == "calculateField"));
@@ -77,7 +77,7 @@ impl<'a> Transformations<'a> {
         if names.is_empty() && !self.options("extractFields").is_null() {
             names.extend(CAPTURE.captures_iter(query).map(|found| found[1].to_owned()));
         }
-        names.retain(|it| is_name(it) && !OWN_COLUMNS.contains(&&**it) && !flag(&organized["excludeByName"][it]));
+        names.retain(|it| is_key(it) && !OWN_COLUMNS.contains(&&**it) && !flag(&organized["excludeByName"][it]));
         names.truncate(FIELD_COLUMNS_MAX);
         names
     }

@@ -1,0 +1,157 @@
+//! Reads the samples of a figure, and combines them into the points of a chart.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use logmesh_protocol::query::Completeness;
+use logmesh_protocol::time::TimeRange;
+use logmesh_query::{QueryError, combine};
+use logmesh_runtime::clock::Clock;
+use serde_json::{Value, json};
+
+use super::sample::Samples;
+use super::{Figure, Keeper};
+use crate::alert::Pairs;
+
+/// Selects points.
+pub struct Wanted<'a> {
+    /// The times of the lines.
+    pub range: TimeRange,
+    /// The least length of a point.
+    pub step: Duration,
+    /// How a point gets its values.
+    pub combine: Combine,
+    /// The tenants for whose limits the queries count.
+    pub charged: &'a [String],
+}
+
+/// How the samples of a point become one value. Samples without the series are left out.
+#[derive(Clone, Copy)]
+#[expect(missing_docs, reason = "the names explain themselves")]
+pub enum Combine {
+    Mean,
+    Sum,
+    Min,
+    Max,
+}
+
+/// Points of equal length.
+pub struct Chart {
+    figure: Figure,
+    numbers: Range<i64>,
+    /// The samples of each point.
+    width: i64,
+    combine: Combine,
+    /// For each point that has samples, the number of the complete ones.
+    complete: Vec<Option<i64>>,
+    /// The combined value and the number of values, by labels and point.
+    series: BTreeMap<Pairs, BTreeMap<usize, (f64, u32)>>,
+    bytes: usize,
+}
+
+impl Keeper {
+    /// Returns a chart, and whether all stored samples were read. It ends with the newest sample that should be stored by now.
+    pub async fn chart(&self, figure: &Figure, wanted: Wanted<'_>) -> Result<(Chart, Completeness), QueryError> {
+        let newest = figure.due(Clock::timestamp().saturating_sub(2 * figure.pace()), self.late_max);
+        let (mut chart, mut completeness) = (Chart::new(figure, &wanted, newest)?, Completeness::default());
+        let (Range { start: mut next, end }, mut count) = (chart.numbers.clone(), READ_MAX);
+        while next < end {
+            match self.read(figure, next..end.min(next + count), wanted.charged).await {
+                Ok((samples, said)) => {
+                    combine(&mut completeness, said);
+                    chart = self.queries.run_blocking(move || chart.with(samples)).await??;
+                    next += count;
+                }
+                Err(QueryError::Invalid(_) | QueryError::Exceeded(_)) if count > 1 => count = (count / 8).max(1),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok((chart, completeness))
+    }
+}
+
+impl Chart {
+    /// Returns the fields of an answer. A point has the time of its end, in seconds.
+    pub fn to_json(&self) -> Value {
+        let time = |point: usize| {
+            let end = self.figure.end(self.numbers.start - 1 + (point as i64 + 1) * self.width);
+            (end.as_nanos() / 1_000_000) as f64 / 1000.0
+        };
+        let points = self.complete.iter().enumerate().map(|(point, complete)| {
+            let state = complete.map_or("gap", |count| if count == self.width { "complete" } else { "incomplete" });
+            json!({ "time": time(point), "state": state })
+        });
+        let value = |(point, (value, count)): (&usize, &(f64, u32))| {
+            let value = if matches!(self.combine, Combine::Mean) { value / f64::from(*count) } else { *value };
+            json!([time(*point), value.to_string().replace("-inf", "-Inf").replace("inf", "+Inf")])
+        };
+        let result = self
+            .series
+            .iter()
+            .map(|(labels, all)| json!({ "metric": labels, "values": Value::from_iter(all.iter().map(value)) }));
+        let step = self.figure.interval.as_secs_f64() * self.width as f64;
+        json!({ "step": step, "points": Value::from_iter(points), "result": Value::from_iter(result) })
+    }
+
+    fn new(figure: &Figure, wanted: &Wanted<'_>, newest: i64) -> Result<Self, QueryError> {
+        let last = figure.number(wanted.range.end).min(newest);
+        let count = u64::try_from(last - figure.number(wanted.range.start)).unwrap_or(0);
+        if count > SAMPLES_MAX {
+            return Err(QueryError::Invalid(format!("the range has more than {SAMPLES_MAX} samples; shorten it")));
+        }
+        let width = wanted.step.as_nanos().div_ceil(figure.interval.as_nanos()).min(count.into()) as u64;
+        let width = width.max(count.div_ceil(POINTS_MAX)).max(1);
+        let points = count.div_ceil(width);
+        Ok(Self {
+            figure: figure.clone(),
+            numbers: last + 1 - (points * width) as i64..last + 1,
+            width: width as i64,
+            combine: wanted.combine,
+            complete: vec![None; points as usize],
+            series: BTreeMap::new(),
+            bytes: 0,
+        })
+    }
+
+    fn with(mut self, samples: Samples) -> Result<Self, QueryError> {
+        for (number, sample) in samples {
+            let (point, count) = (((number - self.numbers.start) / self.width) as usize, sample.series.len());
+            // An erased text can take a value with it, or make the labels of two series equal.
+            let read = sample.series.into_iter().filter_map(|(labels, text)| Some((labels, text.parse().ok()?)));
+            let series: BTreeMap<Pairs, f64> = read.collect();
+            *self.complete[point].get_or_insert(0) += i64::from(sample.is_complete && series.len() == count);
+            series.into_iter().for_each(|(labels, value)| self.add(labels, point, value));
+            if self.bytes > BYTES_MAX {
+                return Err(QueryError::Invalid("the chart has too many series; shorten the range".to_owned()));
+            }
+        }
+        Ok(self)
+    }
+
+    fn add(&mut self, labels: Pairs, point: usize, value: f64) {
+        if !self.series.contains_key(&labels) {
+            self.bytes += labels.iter().map(|(name, value)| name.len() + value.len() + ITEM_BYTES).sum::<usize>();
+        }
+        let (all, count) = self.series.entry(labels).or_default().entry(point).or_default();
+        self.bytes += if *count == 0 { ITEM_BYTES } else { 0 };
+        *all = match self.combine {
+            _ if *count == 0 => value,
+            Combine::Mean | Combine::Sum => *all + value,
+            Combine::Min => all.min(value),
+            Combine::Max => all.max(value),
+        };
+        *count += 1;
+    }
+}
+
+/// Maximum samples of a chart: more than one for each minute of 400 days. A longer range is refused.
+const SAMPLES_MAX: u64 = 600_000;
+/// Maximum points. A longer range gets a longer step.
+const POINTS_MAX: u64 = 1000;
+/// Maximum samples of one query.
+const READ_MAX: i64 = 2048;
+/// Maximum memory for the series of a chart. A larger one is refused.
+const BYTES_MAX: usize = 32 << 20;
+/// The memory for a label or a value, with its JSON. A guess.
+const ITEM_BYTES: usize = 160;

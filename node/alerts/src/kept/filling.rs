@@ -1,0 +1,232 @@
+//! One turn of a figure: stores the newest sample, and continues a *pass* over the older ones.
+//!
+//! The first pass fills the figure from the logs that exist. Later ones make up for missed times, count late lines, and replace
+//! incomplete or erased samples. A complete sample is final after a few hours, because its logs may be gone.
+
+mod judge;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use logmesh_api::problems::to_the_second;
+use logmesh_logql::{QueryParams, QueryResult};
+use logmesh_protocol::query::Completeness;
+use logmesh_protocol::time::Timestamp;
+use logmesh_query::{QueryError, Scope};
+use logmesh_runtime::recorder::ALERTS_TENANT;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout};
+
+use self::judge::Judge;
+use super::{Figure, Keeper};
+use crate::alert::Observed;
+use crate::preview::by_time;
+
+/// The state of the duty. It has no text from logs. Samples are named by their numbers.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Progress {
+    /// Whether the last pass over all logs has ended.
+    pub(super) is_filled: bool,
+    /// The [`Judge::basis`] of that pass.
+    basis: String,
+    newest: Option<i64>,
+    /// Before this sample, an empty result may mean that the logs are gone.
+    first: i64,
+    /// The next sample of the running pass.
+    pass: Option<i64>,
+    /// The first sample of the next pass.
+    review: Option<i64>,
+    /// When that pass may begin. `None` until the one before it has ended.
+    review_at: Option<Timestamp>,
+    /// The time that the running pass has worked.
+    spent: Duration,
+    /// How often the samples of a query are halved, because more have failed.
+    halvings: u32,
+    /// The end of the newest sample that could not be made, and why.
+    failed: Option<(Timestamp, Failed)>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+enum Failed {
+    Query,
+    Size,
+    Store,
+}
+
+struct Filling<'a> {
+    keeper: &'a Keeper,
+    judge: Arc<Judge>,
+    progress: &'a mut Progress,
+}
+
+/// The series of each time.
+type Results = Box<dyn Iterator<Item = Vec<Observed>> + Send>;
+
+/// Runs a turn.
+pub(super) async fn advance(keeper: &Keeper, figure: &Figure, progress: &mut Progress) {
+    let Some(judge) = Judge::new(keeper, figure).await else { return };
+    let mut filling = Filling { keeper, judge: Arc::new(judge), progress };
+    if timeout(TURN_MAX, filling.run()).await.is_err() {
+        progress.halvings = HALVINGS_MAX;
+    }
+}
+
+impl Progress {
+    pub(super) fn decode(bytes: &[u8]) -> Self {
+        serde_json::from_slice(bytes).unwrap_or_default()
+    }
+
+    /// Describes the newest sample that could not be made.
+    pub(super) fn failure(&self) -> Option<String> {
+        let (end, failed) = self.failed?;
+        let why = match failed {
+            Failed::Query => "its query has failed; run it for that time to see why",
+            Failed::Size => "its series exceed 64 KiB or the limit of the group; keep fewer, as with topk",
+            Failed::Store => "the node could not store it",
+        };
+        Some(format!("the sample of {} is not kept, because {why}", to_the_second(end)))
+    }
+
+    fn review_from(&mut self, number: i64) {
+        self.review = Some(self.review.map_or(number, |known| known.min(number)));
+    }
+
+    fn pass_from(&mut self, number: i64) {
+        self.pass = Some(self.pass.map_or(number, |known| known.min(number)));
+    }
+
+    fn fail(&mut self, end: Timestamp, why: Failed) {
+        self.failed = self.failed.filter(|(known, _)| *known > end).or(Some((end, why)));
+    }
+}
+
+impl Filling<'_> {
+    /// Returns `None` if the next turn must try again.
+    async fn run(&mut self) -> Option<()> {
+        let (judge, began) = (self.judge.clone(), Instant::now());
+        let newest = judge.figure.due(judge.now, judge.late_max);
+        let oldest = judge.oldest.max(newest - FILLED_MAX).min(newest);
+        self.plan(oldest, newest);
+        if self.progress.newest != Some(newest) {
+            self.attempt(newest..newest + 1).await?;
+            self.progress.newest = Some(newest);
+        }
+        while let Some(next) = self.progress.pass.map(|next| next.max(oldest)).filter(|next| *next <= newest) {
+            let count = (SPAN_MAX.as_nanos() / judge.figure.interval.as_nanos()).min(1 << HALVINGS_MAX) as i64;
+            let end = (next + (count >> self.progress.halvings).max(1)).min(newest + 1);
+            self.progress.pass = Some(self.attempt(next..end).await?);
+            if began.elapsed() >= WORK_MAX {
+                return None;
+            }
+        }
+        self.progress.pass.take()?;
+        let pause = judge.settling().max(self.progress.spent * REST_FACTOR);
+        self.progress.review_at.get_or_insert(judge.now.saturating_add(pause));
+        self.progress.is_filled = true;
+        Some(())
+    }
+
+    /// Begins a pass if there is a reason.
+    fn plan(&mut self, oldest: i64, newest: i64) {
+        let (progress, judge, basis) = (&mut *self.progress, &self.judge, self.judge.basis());
+        // A later number comes from a clock that was ahead.
+        if progress.basis != basis || progress.newest > Some(newest + 1) {
+            *progress = Progress { basis, first: newest, pass: Some(oldest), ..Progress::default() };
+        }
+        if let Some(missed) = progress.newest.map(|last| last + 1).filter(|missed| *missed < newest) {
+            progress.pass_from(missed);
+        }
+        if progress.review_at.is_some_and(|at| at <= judge.now)
+            && let Some(number) = progress.review.take()
+        {
+            progress.pass_from(number);
+            (progress.spent, progress.review_at) = (Duration::ZERO, None);
+        }
+        progress.failed.take_if(|(end, _)| *end < judge.figure.end(oldest));
+    }
+
+    /// Updates samples. Returns the number with which a pass continues, or `None` if this node cannot work now.
+    async fn attempt(&mut self, numbers: Range<i64>) -> Option<i64> {
+        let keeper = self.keeper;
+        let (_permit, began) = (timeout(WAIT_MAX, keeper.permits.acquire()).await.ok()?, Instant::now());
+        let result = self.update(numbers.clone()).await;
+        let progress = &mut *self.progress;
+        progress.spent += began.elapsed();
+        let is_lasting = matches!(
+            result,
+            Err(QueryError::Invalid(_) | QueryError::Exceeded(_) | QueryError::TimedOut(_) | QueryError::Panicked)
+        );
+        if !is_lasting {
+            result.ok()?;
+            progress.halvings = progress.halvings.saturating_sub(1);
+        } else if numbers.end - numbers.start > 1 {
+            progress.halvings = HALVINGS_MAX;
+            return Some(numbers.start);
+        } else {
+            progress.fail(self.judge.figure.end(numbers.start), Failed::Query);
+            progress.review_from(numbers.start);
+        }
+        Some(numbers.end)
+    }
+
+    async fn update(&mut self, numbers: Range<i64>) -> Result<(), QueryError> {
+        let (keeper, judge, mut progress) = (self.keeper, self.judge.clone(), self.progress.clone());
+        let figure = &self.judge.figure;
+        progress.failed.take_if(|(end, _)| numbers.contains(&figure.number(*end)));
+        let (stored, _) = keeper.read(figure, numbers.clone(), &[ALERTS_TENANT.to_owned()]).await?;
+        let open = Vec::from_iter(numbers.filter(|number| judge.is_open(*number, stored.get(number))));
+        if let (Some(&first), Some(&last)) = (open.first(), open.last()) {
+            let (results, said) = self.evaluate(first..last + 1).await?;
+            if !Arc::ptr_eq(&keeper.deleted.borrow().masks, &judge.masks) {
+                return Err(QueryError::Busy("the deletions have changed".to_owned()));
+            }
+            let decide = move || {
+                let decide =
+                    |(number, series)| judge.decide(number, stored.get(&number), (series, &said), &mut progress);
+                (Vec::from_iter((first..).zip(results).filter_map(decide)), progress)
+            };
+            let records;
+            (records, progress) = keeper.queries.run_blocking(decide).await?;
+            if keeper.write(figure, self.judge.class, &records).await.is_none() {
+                progress.fail(figure.end(last), Failed::Store);
+                progress.review_from(first);
+            }
+        }
+        *self.progress = progress;
+        Ok(())
+    }
+
+    async fn evaluate(&self, numbers: Range<i64>) -> Result<(Results, Completeness), QueryError> {
+        let (figure, rule, queries) = (&self.judge.figure, self.judge.rule(), &self.keeper.queries);
+        let (stored, times) = (&figure.group.stored, figure.times(&numbers));
+        let mut scope = Scope::new(vec![stored.tenant.clone()], stored.selector.clone());
+        // These times are not asked for again soon, and would displace those of dashboards.
+        (scope.charged, scope.uses_cache) = (vec![ALERTS_TENANT.to_owned()], false);
+        // Some functions are only for instant queries.
+        if times.count == 1 {
+            let observation = rule.observe(queries, &scope, times.first).await?;
+            return Ok((Box::new([observation.series].into_iter()), observation.completeness));
+        }
+        let params = QueryParams::range(times.first, times.last(), times.step);
+        let (result, completeness) = queries.evaluate(&scope, &rule.expr, &params).await?;
+        let QueryResult::Matrix(series) = result else { unreachable!("a range query returns a matrix") };
+        Ok((Box::new(by_time(series, times)), completeness))
+    }
+}
+
+/// Maximum samples of a pass. Older times stay gaps.
+const FILLED_MAX: i64 = 50_000;
+/// Maximum time that the samples of one query cover.
+const SPAN_MAX: Duration = Duration::from_hours(24);
+/// The binary logarithm of the maximum samples of one query.
+const HALVINGS_MAX: u32 = 8;
+/// The time after which a turn begins no further query.
+const WORK_MAX: Duration = Duration::from_secs(5);
+/// Maximum wait for the queries of other figures. The turn then ends, because it takes a lane from alerts.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+/// The time after which a turn gives up, before its duty would drop its state.
+const TURN_MAX: Duration = Duration::from_secs(150);
+/// Minimum pause after a pass, in multiples of its work.
+const REST_FACTOR: u32 = 20;

@@ -1,0 +1,179 @@
+//! Decides whether a result becomes a record, and whether that is complete. It does no I/O.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use logmesh_protocol::query::{Claim, Completeness};
+use logmesh_protocol::record::put_metadata;
+use logmesh_protocol::segment::Class;
+use logmesh_protocol::time::Timestamp;
+use logmesh_protocol::version::DiskFormat;
+use logmesh_query::{Masks, Quoted};
+use logmesh_runtime::clock::Clock;
+use serde_json::json;
+
+use super::{Failed, Progress};
+use crate::alert::Observed;
+use crate::kept::sample::{LINE_BYTES_MAX, Record, Sample};
+use crate::kept::{Figure, Keeper};
+use crate::rule::{Group, Rule};
+
+/// The facts at the start of a turn.
+pub(super) struct Judge {
+    pub(super) figure: Figure,
+    pub(super) now: Timestamp,
+    pub(super) late_max: Duration,
+    pub(super) class: Class,
+    pub(super) masks: Arc<Masks>,
+    /// The first sample whose logs may exist, and which its class would keep.
+    pub(super) oldest: i64,
+    group: Arc<Group>,
+    /// Earlier lines may have expired.
+    whole_from: Timestamp,
+    /// Whether all members know [`Quoted::WITHOUT`].
+    knows_without: bool,
+}
+
+impl Judge {
+    /// Returns `None` if samples have no class, or this release cannot read the rule.
+    pub(super) async fn new(keeper: &Keeper, figure: &Figure) -> Option<Self> {
+        let (class, group, now) = (keeper.class()?, figure.group.compiled().await.ok()?, Clock::timestamp());
+        let read = group.rules[figure.index].quoted(&figure.group.stored.tenant, now, None)?;
+        let retentions = retentions(keeper, &read);
+        let longest = retentions.iter().max().copied().unwrap_or_default().min(class.wanted.life());
+        Some(Self {
+            oldest: figure.number(now.saturating_sub(longest).max(class.kept_from.start())) + 1,
+            whole_from: retentions.iter().min().map_or(Timestamp::MIN, |shortest| now.saturating_sub(*shortest)),
+            knows_without: keeper.store.format() >= DiskFormat::Seven,
+            masks: keeper.deleted.borrow().masks.clone(),
+            figure: figure.clone(),
+            late_max: keeper.late_max,
+            class: class.class,
+            group,
+            now,
+        })
+    }
+
+    pub(super) fn rule(&self) -> &Rule {
+        &self.group.rules[self.figure.index]
+    }
+
+    /// Returns a hash of the facts whose change needs a pass over all logs.
+    pub(super) fn basis(&self) -> String {
+        let all = Quoted { first: Timestamp::default(), last: Timestamp::MAX, ..self.quoted(0) };
+        let facts = json!([self.masks.covering(&all), self.masks.hides_for_now(&all), self.knows_without]);
+        blake3::hash(facts.to_string().as_bytes()).to_string()
+    }
+
+    /// Returns the time after which a new sample is compared with the logs again.
+    pub(super) fn settling(&self) -> Duration {
+        (self.figure.interval * SETTLING_INTERVALS).min(SETTLING_MAX)
+    }
+
+    /// Returns whether a result could replace the stored sample.
+    pub(super) fn is_open(&self, number: i64, stored: Option<&Sample>) -> bool {
+        stored.is_none_or(|stored| !stored.is_complete || self.is_younger(number, stored, CORRECTED_MAX))
+    }
+
+    /// Returns the record for a result, unless the `stored` one is as good.
+    pub(super) fn decide(
+        &self,
+        number: i64,
+        stored: Option<&Sample>,
+        (series, said): (Vec<Observed>, &Completeness),
+        progress: &mut Progress,
+    ) -> Option<Record> {
+        if !series.is_empty() {
+            progress.first = progress.first.min(number);
+        }
+        if !self.is_open(number, stored) {
+            return None;
+        }
+        let (quoted, is_answered, mut said) = (self.quoted(number), said.complete, said.clone());
+        said.excuse_nodes_after(self.figure.time(number).saturating_add(self.late_max));
+        if !is_answered || !said.supports(Claim::Settled) {
+            progress.review_from(number);
+        }
+        if number < progress.first {
+            return None;
+        }
+        let has_all_logs = self.whole_from <= quoted.first && !self.masks.hides_for_now(&quoted);
+        let is_complete = has_all_logs && said.supports(Claim::Representative);
+        let mut series = Vec::from_iter(series.into_iter().map(|one| (one.labels, one.value.to_string())));
+        series.sort();
+        let mut new = Sample { version: Sample::VERSION, is_complete, made: self.now, revision: 0, series };
+        let rival = stored.filter(|old| old.is_complete || !is_complete);
+        if self.is_younger(number, rival.unwrap_or(&new), self.settling()) {
+            progress.review_from(number);
+        }
+        if let Some(old) = rival {
+            let is_as_good = has_all_logs && said.complete && old.is_complete == is_complete;
+            if !is_as_good || old.series == new.series || !self.is_younger(number, old, CORRECTED_MAX) {
+                return None;
+            }
+            (new.made, new.revision) = (old.made, old.revision + 1);
+        }
+        let line = serde_json::to_string(&new).expect("plain fields can be written as JSON");
+        if (1..new.series.len()).contains(&self.group.limit) || line.len() > LINE_BYTES_MAX {
+            progress.fail(self.figure.end(number), Failed::Size);
+            return None;
+        }
+        Some(Record { time: self.figure.time(number), metadata: self.metadata(&quoted, is_answered)?, line })
+    }
+
+    /// Returns the metadata by which deletions find the labels, or `None` if one would remove the record at once. Only a
+    /// complete answer shows that all nodes have applied the deletions.
+    fn metadata(&self, quoted: &Quoted, is_answered: bool) -> Option<Vec<u8>> {
+        let mut metadata = Vec::new();
+        if !self.rule().has_labels() {
+            return Some(metadata);
+        }
+        put_metadata(&mut metadata, Quoted::NAME, &json!(quoted).to_string());
+        let applied = Vec::from_iter(self.masks.covering(quoted).iter().map(|(id, _)| id.to_string()));
+        if !applied.is_empty() {
+            put_metadata(&mut metadata, Quoted::WITHOUT, &applied.join(" "));
+        }
+        (applied.is_empty() || (self.knows_without && is_answered)).then_some(metadata)
+    }
+
+    /// Returns whether a sample was made less than `age` ago, and late lines are still expected for its time.
+    fn is_younger(&self, number: i64, sample: &Sample, age: Duration) -> bool {
+        self.now < sample.made.saturating_add(age).min(self.figure.time(number).saturating_add(LATE_MAX))
+    }
+
+    fn quoted(&self, number: i64) -> Quoted {
+        let quoted = self.rule().quoted(&self.figure.group.stored.tenant, self.figure.time(number), None);
+        quoted.expect("a rule has a metric query")
+    }
+}
+
+/// Returns the retention of each class that these records may have.
+fn retentions(keeper: &Keeper, read: &Quoted) -> Vec<Duration> {
+    let (retention, mut classes) = (keeper.policies.retention(), Vec::new());
+    for labels in &read.streams {
+        let value_of = |name: &str| labels.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+        let (mut otherwise, mut is_decided) = (Class::DEFAULT, false);
+        for assignment in retention.assignments.get(&read.tenant).into_iter().flatten() {
+            match assignment.selector.as_ref().map(|selector| selector.decide(value_of)) {
+                None => otherwise = assignment.class,
+                Some(Some(false)) => {}
+                Some(matches) => {
+                    is_decided |= matches.is_some();
+                    classes.push(assignment.class);
+                }
+            }
+        }
+        classes.extend((!is_decided).then_some(otherwise));
+    }
+    let classifier = retention.classifier(&read.tenant, keeper.queries.coordinator.settings.current().retention);
+    classes.into_iter().map(|class| classifier.terms(class).retention).collect()
+}
+
+/// The intervals after which a new sample is compared with the logs again, for lines that have come late.
+const SETTLING_INTERVALS: u32 = 10;
+/// Maximum time until that comparison.
+const SETTLING_MAX: Duration = Duration::from_hours(1);
+/// The time after its making from which a complete sample is final.
+const CORRECTED_MAX: Duration = Duration::from_hours(6);
+/// The age of its lines from which it is final at once. A guess.
+const LATE_MAX: Duration = Duration::from_hours(3 * 24);

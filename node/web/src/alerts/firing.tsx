@@ -1,0 +1,50 @@
+// The number of firing alerts in the header. Silenced ones are not red.
+
+import { signal } from "@preact/signals";
+import type { VNode } from "preact";
+import { count } from "../format";
+import { isForwarder, silentSince } from "../members";
+import { addressFor, go, type Place, place } from "../search";
+import { alertsOf } from "./active";
+import { readAlerts, readRules, readSilences, type Rule, type Silence } from "./api";
+import { changes, cut, refresh, usePolled } from "./parts";
+import { coverageOf } from "./silences";
+
+/** Long, because the audit trail records each request for alerts. */
+const PAUSE = 30_000;
+/** Most names of rules in the tooltip. */
+const NAMES_MAX = 10;
+
+/** None if the last request has failed. The view of alerts sets it while it is open, so that both agree. */
+export const known = signal<[Rule[], Silence[]] | null>([[], []]);
+
+async function look(stop: AbortSignal): Promise<void> {
+  if (place.value.view === "alerts" || isForwarder.value) return;
+  try {
+    // The rules are a much larger answer.
+    const isFiring = (await readAlerts(stop)).some(({ state }) => state === "firing");
+    known.value = isFiring ? await Promise.all([readRules(stop), readSilences(stop)]) : [[], []];
+  } catch {
+    if (!stop.aborted) known.value = null;
+  }
+}
+
+export function Firing(): VNode | null {
+  usePolled(look, PAUSE, `${changes.value} ${silentSince.value}`);
+  const [rules = [], silences = []] = known.value ?? [];
+  const tests = silences.map(coverageOf);
+  const firing = alertsOf(rules).filter(({ state }) => state === "firing");
+  const unsilenced = firing.filter(({ labels, rule }) => !tests.some(covers => covers(labels, rule)));
+  if (isForwarder.value || (known.value && !firing.length)) return null;
+  const [state, shown] = unsilenced.length ? ["firing", unsilenced] : ["silenced", firing];
+  const names = [...new Set(shown.map(({ rule }) => cut(rule.name)))].slice(0, NAMES_MAX);
+  const to: Place = { ...place.value, view: "alerts", board: undefined };
+  return (
+    <a class={`badge ${state}`} href={addressFor(to)} title={names.join("\n")} onClick={event => (event.preventDefault(), go(to))}>
+      {known.value ? `${count(shown.length)} ${state}` : "Alerts unknown"}
+    </a>
+  );
+}
+
+// A hidden tab does not ask.
+document.addEventListener("visibilitychange", refresh);

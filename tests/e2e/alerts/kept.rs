@@ -1,0 +1,178 @@
+//! Recording rules whose samples the mesh keeps.
+
+#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
+
+use serde_json::{Value, json};
+
+use super::routes::{load, push_line};
+use crate::access::tokens::create;
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Weight, eventually, now_nanos};
+
+#[test]
+fn a_kept_chart_equals_its_logs_and_outlives_them_with_the_rights_of_its_rule() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens"), ("LOGMESH_COPIES", "1")]);
+    let admin = mesh.client(0);
+    let [cart, pay] = ["cart", "pay"].map(|team| {
+        admin.with_token(&create(&mesh.nodes[0], &format!("--right read,alert --selector {{team=`{team}`}}")))
+    });
+    admin.run("retention set logs --keep 6h --yes");
+    admin.run("retention assign logs --tenant default --yes");
+    let past = Past::push(&admin);
+    for wrong in [group("g", "10m", "rate({a=`b`}[8d])"), json!({ "name": "g", "labels": { "logmesh_keep": true } })] {
+        assert_eq!(admin.post("/loki/api/v1/rules/n", &[], wrong.to_string().as_bytes()).unwrap().status, 400);
+    }
+    load(&admin, "n", &group("users", "10m", USERS));
+    load(&pay, "n", &group("foreign", "10m", USERS));
+    assert!(pay.json("/prometheus/api/v1/rules").to_string().contains("until an admin sets their retention"));
+    assert!(pay.try_run(CLASS).is_err());
+    admin.run(CLASS);
+    past.wait_equal(&admin, "gccc");
+    assert_eq!(past.kept(&admin, "&step=20m&combine=sum")["result"][0]["values"][1][1], "3");
+    assert_eq!(states(&past.kept(&admin, "&step=20m")), "ic");
+    let foreign = eventually(LONG_TIMEOUT, "the same query of another team is filled", || {
+        Some(pay.json("/logmesh/v1/samples?rule=foreign")).filter(|chart| chart["filling"] == false)
+    });
+    assert_eq!(foreign["result"], json!([]));
+    assert!(!admin.run_with_code("status").1.contains("remote write"));
+
+    // The erasure of a query takes the samples with it, and the remaining lines give new ones.
+    admin.run("delete {team=`cart`}|=`bob-brown` --since 6h --now --yes");
+    let kept = past.wait_equal(&admin, "gccc");
+    assert!(!kept.to_string().contains("bob-brown"));
+    wait_erased(&admin, 1);
+
+    admin.run("retention set logs --keep 1h --yes");
+    admin.run("retention apply logs --yes");
+    eventually(LONG_TIMEOUT, "the logs have expired", || (past.of_logs(&admin) == json!([])).then_some(()));
+    let status = |client: &Client| client.get("/logmesh/v1/samples?rule=users").unwrap().status;
+    assert_eq!([&cart, &pay].map(status), [404, 404]);
+    let mut given = group("users", "10m", USERS);
+    given["team"] = json!("{team=`cart`}");
+    load(&admin, "n", &given);
+    assert_eq!((&past.kept(&cart, "")["result"], status(&pay)), (&kept, 404));
+
+    let [backup, files] = ["backup", "files"].map(|name| mesh.directory().join(name).display().to_string());
+    admin.run(&format!("backup --to {backup}"));
+    admin.run(&format!("apply --export {files}"));
+    let other = Mesh::start(1, &[("LOGMESH_COPIES", "1")]);
+    let admin = other.client(0);
+    admin.run(&format!("apply {files} --yes"));
+    assert_eq!(states(&past.kept(&admin, "")), "gggg");
+    admin.run(&format!("restore --from {backup} --yes"));
+    assert_eq!(past.kept(&admin, "")["result"], kept);
+
+    admin.run("delete --text ann-adams --now --yes");
+    wait_erased(&admin, 2);
+    assert_eq!(past.kept(&admin, "")["result"].to_string(), kept.to_string().replace("ann-adams", "******"));
+}
+
+#[test]
+fn a_new_leader_doubles_no_sample_and_incomplete_ones_are_replaced() {
+    let _turn = Weight::Heavy.turn();
+    let mut mesh = Mesh::start(2, &[("LOGMESH_RETENTION", "1h"), ("LOGMESH_ALERTS_LATE_MAX", "1s")]);
+    mesh.client(0).run(CLASS);
+    let start = push_line(&mesh.client(0), "default", json!({ "a": "b" }), "first") / SECOND;
+    let query = "sum(count_over_time({a=`b`}[1s]))";
+    load(&mesh.client(0), "n", &group("lines", "1s", query));
+    let kept = |client: &Client, start: u64, end: u64| {
+        client.try_json(&format!("/logmesh/v1/samples?rule=lines&combine=sum&start={start}.0&end={end}.0"))
+    };
+    eventually(LONG_TIMEOUT, "the first sample", || {
+        kept(&mesh.client(1), start, start + 1).filter(|chart| states(chart) == "c")
+    });
+    // One of the two leads.
+    for (killed, other) in [(0, 1), (1, 0)] {
+        mesh.nodes[killed].kill9();
+        let at = push_line(&mesh.client(other), "default", json!({ "a": "b" }), "alone") / SECOND;
+        eventually(LONG_TIMEOUT, "an incomplete sample", || {
+            kept(&mesh.client(other), at, at + 1).filter(|chart| states(chart) == "i")
+        });
+        mesh.nodes[killed].restart();
+        mesh.wait_met();
+    }
+    let (client, end) = (mesh.client(0), now_nanos() / SECOND);
+    eventually(LONG_TIMEOUT, "all samples are complete, and equal the logs", || {
+        let chart = kept(&client, start, end)?;
+        let is_whole = states(&chart) == "c".repeat((end - start) as usize);
+        (is_whole && chart["result"] == of_logs(&client, query, [start + 1, end, 1])).then_some(())
+    });
+}
+
+/// Shows that node 0 keeps a chart, and that an erasure reaches it, while node 2 runs an older release.
+pub(crate) fn check_beside_an_older_node(mesh: &Mesh) {
+    let (new, old) = (mesh.client(0), mesh.client(2));
+    new.run(CLASS);
+    let past = Past::push(&old);
+    load(&old, "n", &group("users", "10m", USERS));
+    past.wait_equal(&new, "gccc");
+    old.run("delete {team=`cart`}|=`bob-brown` --since 6h --now --yes");
+    wait_erased(&new, 1);
+    assert!(!past.kept(&new, "").to_string().contains("bob-brown"));
+}
+
+/// Four intervals of ten minutes, some hours ago. The second and the last have lines.
+struct Past {
+    /// In seconds.
+    start: u64,
+}
+
+impl Past {
+    fn push(client: &Client) -> Self {
+        let start = (now_nanos() / SECOND / 3600 - 4) * 3600;
+        let lines =
+            [(600, "ann-adams"), (1199, "bob-brown"), (1800, "ann-adams"), (1801, "ann-adams"), (1802, "ann-adams")];
+        let values = lines.map(|(at, user)| [((start + at) * SECOND).to_string(), format!("user={user}")]);
+        client.push(&json!({ "team": "cart" }), values);
+        Self { start }
+    }
+
+    fn kept(&self, client: &Client, more: &str) -> Value {
+        let path = format!("/logmesh/v1/samples?rule=users&start={}.0&end={}.0{more}", self.start, self.start + 2400);
+        client.try_json(&path).unwrap_or_default()
+    }
+
+    fn of_logs(&self, client: &Client) -> Value {
+        of_logs(client, USERS, [self.start + 600, self.start + 2400, 600])
+    }
+
+    fn wait_equal(&self, client: &Client, wanted: &str) -> Value {
+        let chart = eventually(LONG_TIMEOUT, "the chart is filled", || {
+            Some(self.kept(client, "")).filter(|chart| states(chart) == wanted)
+        });
+        assert_eq!(chart["result"], self.of_logs(client));
+        chart["result"].clone()
+    }
+}
+
+fn group(name: &str, interval: &str, expr: &str) -> Value {
+    let rule = json!({ "record": name, "expr": expr, "labels": { "logmesh_keep": "true" } });
+    json!({ "name": name, "interval": interval, "rules": [rule] })
+}
+
+/// Returns the first letter of the state of each point.
+fn states(chart: &Value) -> String {
+    chart["points"].as_array().into_iter().flatten().map(|point| &point["state"].as_str().unwrap()[..1]).collect()
+}
+
+/// Returns the series that the page would draw. Times are in seconds.
+fn of_logs(client: &Client, query: &str, [first, last, step]: [u64; 3]) -> Value {
+    let [start, end, step] = [first * SECOND - 1, last * SECOND - 1, step].map(|number| number.to_string());
+    let params = [("query", query), ("start", &start), ("end", &end), ("step", &step), ("align", "false")];
+    let mut result = client.get_with("/loki/api/v1/query_range", &params).unwrap().json()["data"]["result"].take();
+    for point in result.as_array_mut().unwrap().iter_mut().flat_map(|series| series["values"].as_array_mut().unwrap()) {
+        point[0] = json!(point[0].as_f64().unwrap().round());
+    }
+    result
+}
+
+fn wait_erased(client: &Client, count: usize) {
+    eventually(LONG_TIMEOUT, "all is erased", || {
+        let requests = client.json("/logmesh/v1/deletions")["requests"].take();
+        (requests.as_array()?.iter().filter(|request| request["stage"] == "erased").count() == count).then_some(())
+    });
+}
+
+const CLASS: &str = "retention set samples --keep 400d --yes";
+const USERS: &str = "sum by (user) (count_over_time({team=`cart`} | logfmt [10m]))";
+const SECOND: u64 = 1_000_000_000;
