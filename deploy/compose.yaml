@@ -1,7 +1,7 @@
 # Three nodes on one machine. Run `make image`, then `docker compose --file deploy/compose.yaml up`, and open
 # http://127.0.0.1:3100. The ports 3101 and 3102 lead to the other two nodes.
 #
-# The nodes run without TLS and tokens, so their ports are published on 127.0.0.1 only. Read manual/security.md
+# The nodes run without TLS and tokens, so their ports are published on 127.0.0.1 only. Read manual/guides/security.md
 # before you change that.
 name: logmesh
 

@@ -1,6 +1,6 @@
 # Not run: the tests replay the requests of Grafana with this header, but do not start it.
 # Grafana reads a mesh as a Loki data source. Copy this file to /etc/grafana/provisioning/datasources/, and set
-# LOGMESH_TOKEN in Grafana's environment. deploy/manual/grafana.md has all steps.
+# LOGMESH_TOKEN in Grafana's environment. deploy/manual/guides/grafana.md has all steps.
 apiVersion: 1
 
 datasources:

@@ -1,4 +1,4 @@
-# One node on each host of a cluster. ../manual/installing.md lists the steps.
+# One node on each host of a cluster. ../manual/start/installing.md lists the steps.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: logmesh

@@ -59,8 +59,7 @@ install_all() {
     install -D -m 644 -t "$share/logmesh" deploy/package/logmesh.toml
     install -m 644 -t "$share/doc/logmesh" README.md CHANGELOG.md
     install -D -m 644 -t "$share/doc/logmesh/deploy" deploy/logmesh.toml
-    install -D -m 644 -t "$share/doc/logmesh/deploy/manual" deploy/manual/*.md
-    find deploy/examples -xtype f -not -name '*.pyc' -exec install -D -m 644 {} "$share/doc/logmesh/{}" \;
+    find deploy/manual deploy/examples -xtype f -not -name '*.pyc' -exec install -D -m 644 {} "$share/doc/logmesh/{}" \;
     install -D -m 644 -t "$share/doc/logmesh/deploy/pictures" deploy/pictures/*
 }
 

@@ -43,7 +43,7 @@ soak-export: setup-tests ## read an export with Spark and ClickHouse from PyPI (
 soak-fleet: setup-tests ## replace hosts under load (needs root; LOGMESH_FLEET_NODES=50, LOGMESH_FLEET_MINUTES=20)
 	$(E2E) churn:: -- --ignored --nocapture
 
-soak-formats: setup-tests ## run the real programs of deploy/manual/formats.md (needs root, and Go 1.21 or later)
+soak-formats: setup-tests ## run the real programs of deploy/manual/reference/formats.md (needs root, and Go 1.21 or later)
 	@bash deploy/setup.sh format-tests
 	$(E2E_DEBUG) formats:: -- --ignored
 

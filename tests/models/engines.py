@@ -9,7 +9,7 @@ from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 EXAMPLES = REPOSITORY / "deploy/examples/training-set"
-MANUAL = REPOSITORY / "deploy/manual/training-sets.md"
+MANUAL = REPOSITORY / "deploy/manual/guides/training-sets.md"
 
 
 def recipe(heading: str) -> str:

@@ -17,7 +17,7 @@ COPIED_BACK = "An erasure notices an old object that you copy into the archive o
 
 
 def assert_quoted():
-    page = Path(__file__).parents[2] / "deploy/manual/guarantees.md"
+    page = Path(__file__).parents[2] / "deploy/manual/concepts/guarantees.md"
     text = " ".join(page.read_text().split())
     for name, sentence in globals().items():
         if name.isupper() and sentence not in text:

@@ -156,9 +156,9 @@ on b 'test -d /var/lib/logmesh/store'
 on b "$(grep 'sudo rm' "$work/purge" | sed 's/sudo //g; s/\r//')"
 fails on b 'grep logmesh /etc/passwd /etc/group'
 
-step "The archive works as deploy/manual/installing.md says"
+step "The archive works as deploy/manual/start/installing.md says"
 cp "$(pack dist | tail -1)" "$work/b"
-on b "$(sed -n '/^sudo tar/,/^sudo systemctl/ s/^sudo //p' deploy/manual/installing.md)"
+on b "$(sed -n '/^sudo tar/,/^sudo systemctl/ s/^sudo //p' deploy/manual/start/installing.md)"
 on b 'logger from-archive; test -s /usr/local/share/man/man1/logmesh-join.1'
 prints logmesh on b 'source /usr/local/share/bash-completion/completions/logmesh; complete -p logmesh'
 eventually finds b from-archive

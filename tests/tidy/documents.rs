@@ -55,7 +55,7 @@ fn other_files_name_only_pages_that_exist() {
 #[test]
 fn every_row_of_evidence_names_a_test_that_exists() {
     let rust: String = sources().filter(|(path, _)| path.ends_with(".rs")).map(|(_, text)| text).collect();
-    for page in ["deploy/manual/faults.md", "deploy/manual/attacks.md"] {
+    for page in ["deploy/manual/evidence/faults.md", "deploy/manual/evidence/attacks.md"] {
         let text = read(page);
         let rows = text.lines().filter(|line| line.starts_with("| ") && !line.ends_with("| Test |"));
         for row in rows {
@@ -76,7 +76,7 @@ fn the_excuses_of_the_simulator_quote_the_guarantees() {
         let text = Regex::new(r"\]\([^)]*\)|[\[*]").expect("it is valid").replace_all(text, "").into_owned();
         Vec::from_iter(text.split_whitespace()).join(" ")
     };
-    let (guarantees, mut count) = (plain(&read("deploy/manual/guarantees.md")), 0);
+    let (guarantees, mut count) = (plain(&read("deploy/manual/concepts/guarantees.md")), 0);
     for (path, text) in sources().filter(|(path, _)| path.starts_with("sim/")) {
         for quote in text.split("Excuse: \"").skip(1).filter_map(|rest| rest.split('"').next()) {
             assert!(guarantees.contains(&plain(quote)), "{path} quotes what guarantees.md does not say: {quote}");
@@ -90,14 +90,14 @@ fn the_excuses_of_the_simulator_quote_the_guarantees() {
 fn planted_faults_are_found() {
     for (sound, faulty, expected) in PLANTED {
         let faults = |text: &str| {
-            let document = Document::parse("deploy/manual/planted.md", text);
+            let document = Document::parse("deploy/manual/reference/planted.md", text);
             [empty_sections(&document), broken_links(&document), outdated::references(&document, &NAMES)].concat()
         };
         assert_eq!(faults(sound), [""; 0], "{sound}");
         assert_eq!(faults(faulty), [*expected], "{faulty}");
     }
-    let index = read(INDEX).replace("(grafana.md)", "(api.md)");
-    assert_eq!(unlisted_pages(&Document::parse(INDEX, &index)), ["grafana.md"]);
+    let index = read(INDEX).replace("(guides/grafana.md)", "(reference/api.md)");
+    assert_eq!(unlisted_pages(&Document::parse(INDEX, &index)), ["guides/grafana.md"]);
 }
 
 /// Fails with the faults that `find` reports in any document.

@@ -1,4 +1,4 @@
-"""Draws the pictures of deploy/manual/models.md from the answers of one run."""
+"""Draws the pictures of deploy/manual/guides/models.md from the answers of one run."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the Python packages of the example and runs it. --help lists the options, and deploy/manual/models.md explains it.
+# Installs the Python packages of the example and runs it. --help lists the options, and deploy/manual/guides/models.md explains it.
 set -euo pipefail
 
 here=$(dirname "$(realpath "$0")")

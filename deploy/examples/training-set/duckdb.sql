@@ -1,6 +1,6 @@
 -- One row for each prediction, with the features that were known at its time and the outcome that followed.
 -- Reads the exports `predictions`, `features` and `outcomes` in the current directory, and needs the variables `cutoff`,
--- `outcome_window` and `feature_age_max`. deploy/manual/training-sets.md has the rules; spark.sql follows the same.
+-- `outcome_window` and `feature_age_max`. deploy/manual/guides/training-sets.md has the rules; spark.sql follows the same.
 WITH settings AS (
     SELECT
         coalesce(getvariable('cutoff')::TIMESTAMPTZ, error('set the variable cutoff')) AS cutoff,

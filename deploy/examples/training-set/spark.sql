@@ -1,6 +1,6 @@
 -- One row for each prediction, with the features that were known at its time and the outcome that followed.
 -- Reads the exports as the views `predictions`, `features` and `outcomes`, and needs the parameters `cutoff`,
--- `outcome_window` and `feature_age_max`. deploy/manual/training-sets.md has the rules, and duckdb.sql follows the same.
+-- `outcome_window` and `feature_age_max`. deploy/manual/guides/training-sets.md has the rules, and duckdb.sql follows the same.
 
 -- A prediction was made no later than it was accepted, even if the clock of its host is ahead.
 WITH numbered_predictions AS (

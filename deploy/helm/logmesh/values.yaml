@@ -1,4 +1,4 @@
-# deploy/manual/kubernetes.md explains the chart.
+# deploy/manual/start/kubernetes.md explains the chart.
 
 # For the `condition` of a parent chart.
 enabled: true
@@ -116,7 +116,7 @@ networkPolicy:
   # The peers that may use the API and the metrics, as in the field `from` of a NetworkPolicy. All may if this is empty.
   clients: []
 
-# A job that runs `logmesh apply` after each installation and upgrade. deploy/manual/applying.md explains it.
+# A job that runs `logmesh apply` after each installation and upgrade. deploy/manual/guides/applying.md explains it.
 apply:
   # An existing ConfigMap with the files. There is no job if this is empty.
   configMap: ""

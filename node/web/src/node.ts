@@ -43,7 +43,7 @@ export function doubtsOf(replies: readonly Completeness[]): Doubt[] {
   return [...new Map(all.map(doubt => [doubt.message, doubt])).values()];
 }
 
-/** A reason why lines may be missing, as `deploy/manual/api.md` describes it. */
+/** A reason why lines may be missing, as `deploy/manual/reference/api.md` describes it. */
 export type Cause = {
   node?: string;
   reason: string;

@@ -146,7 +146,8 @@ fn the_last_message_of_the_official_instrumentation_is_found_and_shown() {
 
 /// Runs the recipe in the manual, and returns the rows of its tables without their times.
 fn run_recipe(mesh: &Mesh) -> Vec<String> {
-    let manual = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/manual/llms.md")).unwrap();
+    let manual =
+        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/manual/guides/llms.md")).unwrap();
     let recipe = manual.split("```").find_map(|block| block.strip_prefix("sh\ncalls=")).unwrap();
     let script = format!("logmesh() {{ \"$PROGRAM\" \"$@\" --node \"$NODE\"; }}\ncalls={recipe}");
     let mut shell = Command::new("sh");

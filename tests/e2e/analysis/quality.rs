@@ -223,7 +223,7 @@ fn the_panel_of_the_manual_is_saved_and_exported_and_a_misspelt_one_is_refused()
         let (_, out, errors) = run_logmesh(&["dashboard", "apply", file.to_str().unwrap(), "--node", &url]);
         out + &errors
     };
-    let manual = include_str!("../../../deploy/manual/quality.md");
+    let manual = include_str!("../../../deploy/manual/guides/quality.md");
     let example = manual.split("```").filter_map(|part| part.strip_prefix("yaml")).last().unwrap();
     let exported = || run_logmesh(&["dashboard", "export", "Fraud", "--node", &url]).1;
     for (said, expected) in [

@@ -115,8 +115,9 @@ fn a_sample_has_whole_traces_from_members_and_forwarders_and_counts_a_retry_once
         *by_trace.entry(id.find(&line).unwrap().as_str().to_owned()).or_default() += 1;
     }
     assert!(by_trace.len() as u64 == traces && by_trace.values().all(|lines| *lines == 3), "{by_trace:?}");
-    let manual =
-        include_str!("../../../deploy/manual/costs.md").lines().find(|line| line.starts_with("sum(sum_over_time"));
+    let manual = include_str!("../../../deploy/manual/guides/costs.md")
+        .lines()
+        .find(|line| line.starts_with("sum(sum_over_time"));
     let query = manual.unwrap().replace(r#"{service_name="api"}"#, r#"{app="plain", host=""}"#);
     let estimate = client.get_with("/loki/api/v1/query", &[("query", &query)]).unwrap().json();
     assert_eq!(estimate["data"]["result"][0]["value"][1], (10 * (lines - 1) + 1).to_string(), "{estimate}");

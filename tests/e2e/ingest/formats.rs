@@ -1,5 +1,5 @@
 //! Puts a sample of each known format of logs through a node, compares what it stored with the right values, and
-//! generates `deploy/manual/formats.md`.
+//! generates `deploy/manual/reference/formats.md`.
 
 mod page;
 mod reading;

@@ -1,5 +1,5 @@
 //! Real senders for each protocol, against healthy nodes and against nodes that are killed. The tests print the table
-//! in `deploy/manual/delivery.md`.
+//! in `deploy/manual/evidence/delivery.md`.
 
 mod pieces;
 mod programs;

@@ -9,7 +9,7 @@ use std::fs;
 pub(crate) fn assert_current(name: &str, text: &str) {
     let generated = format!("{}/{name}", env!("CARGO_TARGET_TMPDIR"));
     fs::write(&generated, text).expect("the page can be written");
-    let page = format!("deploy/manual/{name}");
+    let page = format!("deploy/manual/reference/{name}");
     let committed = fs::read_to_string(format!("{}/../{page}", env!("CARGO_MANIFEST_DIR"))).unwrap_or_default();
     assert!(committed == text, "{page} is outdated. Run `cp {generated} {page}`, and review the difference");
 }

@@ -1,4 +1,4 @@
-//! Runs the commands of `deploy/manual/setup.md` on three hosts, and checks that they set up what the page promises.
+//! Runs the commands of `deploy/manual/start/setup.md` on three hosts, and checks that they set up what the page promises.
 //!
 //! Each host is a root shell in its own namespaces. The commands run as they are written, with two exceptions:
 //! `setup/host.sh` stands in for `apt`, `sudo`, `systemctl` and cron, and the addresses of the page are replaced.
@@ -26,7 +26,7 @@ fn the_page_leads_to_three_hosts_with_tokens_an_alert_and_a_backup() {
     };
     let hosts: Vec<Host> = (0..NAMES.len()).map(|at| Host::boot(&namespaces, at)).collect();
     let hook = Webhook::start_on(namespaces.host().into());
-    let page = fs::read_to_string(repository().join("deploy/manual/setup.md")).unwrap();
+    let page = fs::read_to_string(repository().join("deploy/manual/start/setup.md")).unwrap();
     let page =
         page.replace("10.0.0.1", &hosts[0].address.to_string()).replace("https://hooks.example.com", &hook.url());
     for block in page.split("```sh\n").skip(1) {

@@ -29,7 +29,8 @@ pub(super) struct Names {
 
 impl Names {
     pub(super) fn read<'a>(files: &[String], sources: impl Iterator<Item = (&'a String, String)>) -> Self {
-        let (commands_page, metrics_page) = (read("deploy/manual/commands.md"), read("deploy/manual/metrics.md"));
+        let (commands_page, metrics_page) =
+            (read("deploy/manual/reference/commands.md"), read("deploy/manual/reference/metrics.md"));
         let mut words = BTreeSet::new();
         for text in sources.map(|(_, text)| text).chain([commands_page.clone(), metrics_page.clone()]) {
             let all = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
@@ -53,7 +54,7 @@ impl Names {
             commands: commands(&commands_page),
             settings,
             metrics,
-            routes: captures(r"(?m)^\| `(/[^`]*)`", &read("deploy/manual/routes.md")),
+            routes: captures(r"(?m)^\| `(/[^`]*)`", &read("deploy/manual/reference/routes.md")),
             make_targets: captures(r"(?m)^([a-z][a-z0-9 -]*):", &crate::suites::makefiles())
                 .iter()
                 .flat_map(|targets| targets.split(' ').map(str::to_owned))

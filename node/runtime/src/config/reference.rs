@@ -55,15 +55,21 @@ const SECTIONS: &[(&str, &str)] = &[
         "Settings that must be equal on all nodes. The others refuse a node whose values differ,
 so change them with `logmesh set`. Such a change applies to all nodes and wins over this file.",
     ),
-    ("collect", "The logs that this node collects on its host. See deploy/manual/collecting.md."),
-    ("kubernetes", "Members in a cluster. Use the same settings on all of them. See deploy/manual/kubernetes.md."),
+    ("collect", "The logs that this node collects on its host. See deploy/manual/guides/collecting.md."),
+    (
+        "kubernetes",
+        "Members in a cluster. Use the same settings on all of them. See deploy/manual/start/kubernetes.md.",
+    ),
     ("replication", "Copies on other nodes."),
     ("store", "Data on the disk of this node."),
     ("limits", "Limits for incoming logs. Records beyond a limit are refused; the others of the same push are stored."),
     ("query", "Limits for queries."),
-    ("alerts", "Alerting and recording rules. Use the same settings on all nodes. See deploy/manual/alerts.md."),
-    ("forward", "Hosts that send their logs to the mesh without being members. See deploy/manual/forwarders.md."),
-    ("archive", "Years of logs in a bucket. Use the same location on all nodes. See deploy/manual/archive.md."),
+    ("alerts", "Alerting and recording rules. Use the same settings on all nodes. See deploy/manual/guides/alerts.md."),
+    (
+        "forward",
+        "Hosts that send their logs to the mesh without being members. See deploy/manual/guides/forwarders.md.",
+    ),
+    ("archive", "Years of logs in a bucket. Use the same location on all nodes. See deploy/manual/guides/archive.md."),
 ];
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-// Asks for the quality of a model. `deploy/manual/quality.md` describes the parameters.
+// Asks for the quality of a model. `deploy/manual/guides/quality.md` describes the parameters.
 
 import type { Present } from "../narrow";
 import { askOwn, bounds } from "../node";

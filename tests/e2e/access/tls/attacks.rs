@@ -1,4 +1,4 @@
-//! Attacks on connections, TLS and HTTP. `deploy/manual/attacks.md` lists their results.
+//! Attacks on connections, TLS and HTTP. `deploy/manual/evidence/attacks.md` lists their results.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;

@@ -186,7 +186,7 @@ fn push_samples(client: &Client) {
 }
 
 fn manual() -> String {
-    fs::read_to_string(repository().join("deploy/manual/export.md")).unwrap()
+    fs::read_to_string(repository().join("deploy/manual/guides/export.md")).unwrap()
 }
 
 /// Returns the first block of code after a heading of the manual.

@@ -153,7 +153,7 @@ fn escape(text: &str) -> String {
 const DESCRIPTION_INDENT: &str = "       ";
 const HEAD: &str = "# Commands
 
-Every command prints its part of this page with `--help`. [`logmesh.toml`](../logmesh.toml) has the settings that are not flags.
+Every command prints its part of this page with `--help`. [`logmesh.toml`](../../logmesh.toml) has the settings that are not flags.
 `tests/e2e/interface/references/commands.rs` generates this page from the binary.
 ";
 const CONNECTION: &str = "

@@ -125,7 +125,7 @@ const BUCKET_LABEL: &str = "le";
 const HEAD: &str = "# Metrics
 
 `GET /metrics` returns these metrics in the OpenMetrics format. Each node reports its own, so scrape all nodes.
-[Prometheus and Grafana](watching.md#prometheus-and-grafana) has alerts and a dashboard. A histogram has the series `_bucket`, `_sum` and
+[Prometheus and Grafana](../guides/watching.md#prometheus-and-grafana) has alerts and a dashboard. A histogram has the series `_bucket`, `_sum` and
 `_count`. `tests/e2e/interface/references/metrics.rs` generates this page from running nodes.
 
 ## Always present

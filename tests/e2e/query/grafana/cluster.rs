@@ -25,7 +25,7 @@ pub(super) fn start() -> (Mesh, Grafana) {
     let namespace = yaml("kubernetes/kustomization.yaml")["namespace"].as_str().unwrap().to_owned();
     let name = format!("{}.{namespace}.svc", service["metadata"]["name"].as_str().unwrap());
     let host = format!("{name}:{}", service["spec"]["ports"][0]["port"].as_i64().unwrap());
-    assert!(read("manual/installing.md").contains(&format!("`https://{host}`")), "the manual names the service");
+    assert!(read("manual/start/installing.md").contains(&format!("`https://{host}`")), "the manual names the service");
     let certificate =
         Certificate::generate_with(&mesh.directory().join("tls"), &words(&flags_in_manual("keygen --tls")));
     let pod = mesh.directory().join("a-root/var/log/pods/prod_web-0_1/web");
@@ -80,7 +80,7 @@ fn token(mesh: &Mesh) -> String {
 
 /// Returns the flags of a command in the manual's steps for Kubernetes.
 fn flags_in_manual(command: &str) -> String {
-    let manual = read("manual/installing.md");
+    let manual = read("manual/start/installing.md");
     let (_, steps) = manual.split_once("## Kubernetes").unwrap();
     steps.split_once(&format!("logmesh {command} ")).unwrap().1.lines().next().unwrap().to_owned()
 }
