@@ -80,6 +80,12 @@ echo "From apt-get to the first line: $SECONDS s"
 ((SECONDS < 60))
 eventually finds a file-of-root
 
+step "It goes on following the journal, and serves its manual"
+on a 'logger later-in-the-journal'
+eventually prints later-in-the-journal on a "logmesh query '{job=\"systemd-journal\"}'"
+prints guides/backup on a 'exec 3<>/dev/tcp/127.0.0.1/3100; printf "GET /manual/?q=backup HTTP/1.0\r\n\r\n" >&3; cat <&3'
+on a 'test -s /usr/share/doc/logmesh/deploy/manual/guides/backup.md'
+
 step "The service is confined"
 on a 'systemd-analyze verify --man=no logmesh.service'
 on a 'systemd-analyze security --threshold=20 logmesh.service' | tail -1

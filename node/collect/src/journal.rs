@@ -7,6 +7,7 @@ mod process;
 mod rights;
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
@@ -158,6 +159,17 @@ impl Journal {
         (self.root != Path::new("/")).then(|| format!("--root={}", self.root.display()))
     }
 
+    /// `--follow` may show only the boot whose id is in `/proc`. In a container, a service with its own `/proc` sees the id of the
+    /// host there, and would get no entry. Only `--merge` prevents that. Without `--root`, it also adds the journals of other machines.
+    fn arguments_for_all_boots(&self) -> Vec<String> {
+        if self.root_argument().is_some() {
+            return vec!["--merge".to_owned()];
+        }
+        let text = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+        let id = Some(text.trim()).filter(|id| id.len() == MACHINE_ID_DIGITS);
+        id.map_or_else(Vec::new, |id| vec!["--merge".to_owned(), format!("_MACHINE_ID={id}")])
+    }
+
     fn start_process(&mut self, now: Timestamp) {
         if self.start == Start::End {
             self.position.since_seconds.get_or_insert(now.as_nanos() / 1_000_000_000);
@@ -169,6 +181,7 @@ impl Journal {
         arguments.extend(self.root_argument());
         if self.follows {
             arguments.extend(["--follow", "--no-tail"].map(str::to_owned));
+            arguments.extend(self.arguments_for_all_boots());
         }
         match Journalctl::start(&arguments) {
             Ok(process) => (self.process, self.is_at_cursor) = (Some(process), true),
@@ -267,6 +280,7 @@ fn metadata(entry: Entry) -> Labels {
     metadata
 }
 
+const MACHINE_ID_DIGITS: usize = 32;
 pub(crate) const KEY: &str = "collect/journal";
 /// Prefixes of the fields that only repeat the time or the position of an entry.
 const OMITTED: [&str; 3] = ["__", "_SOURCE_", "SYSLOG_TIMESTAMP"];
