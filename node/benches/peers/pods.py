@@ -31,6 +31,7 @@ from cases import Query, as_list
 from logmesh import Logmesh
 from logs import HOUR, Logs, generate
 from members import Members
+from publish import publish
 from report import Report, Row, Target
 from system import Server, System
 from timing import RUNS, Timing, measure, measure_in_turns
@@ -118,7 +119,10 @@ def main() -> int:
     parser.add_argument("--quiet", type=float, default=6, help="millions of records in 29 days, or 0")
     parser.add_argument("--mesh", type=float, default=30, help="millions of busy records for a mesh, or 0")
     parser.add_argument("--members", type=int, default=3, help="the size of this mesh, which keeps three copies")
+    parser.add_argument("--publish", action="store_true", help="write the tables and a plot into the manual")
     arguments = parser.parse_args()
+    if arguments.publish and (arguments.baseline or not arguments.victorialogs):
+        parser.error("--publish needs VictoriaLogs as the only peer")
     # An exit stops the systems and deletes their files.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     kinds: list[type[Logmesh | VictoriaLogs]] = [Logmesh, VictoriaLogs, Baseline]
@@ -138,6 +142,9 @@ def main() -> int:
             logs = Cluster(directory, millions, millions / MILLIONS_PER_DAY * DAY)
             compare_mesh(binaries[Logmesh], logs, arguments.members, table)
     table.finish()
+    if arguments.publish and not table.problems:
+        sizes = [f"--{name} {getattr(arguments, name):g}" for name in ("busy", "quiet", "mesh")]
+        publish(table, " ".join([*sizes, "--publish"]))
     return 1 if table.problems else 0
 
 

@@ -1,4 +1,4 @@
-"""Reads a user's file of questions. deploy/manual/evidence/performance.md describes it."""
+"""Reads a user's file of questions. deploy/manual/guides/benchmarking.md describes it."""
 
 import tomllib
 from dataclasses import dataclass

@@ -101,10 +101,10 @@ class Report:
         self.problems: list[str] = []
         # Sentences that follow the tables.
         self.notes: list[str] = []
-        heads = [f"{name} {version}".strip() for name, version in versions.items()]
+        self.heads = [f"{name} {version}".strip() for name, version in versions.items()]
         print("The ratio is Logmesh's value divided by the better peer's, or by the value in brackets.\n")
-        print(table_line("logs", "row", *heads, "ratio", "target", "verdict"))
-        print(f"|---|---|{'--:|' * (len(heads) + 1)}---|---|", flush=True)
+        print(table_line("logs", "row", *self.heads, "ratio", "target", "verdict"))
+        print(f"|---|---|{'--:|' * (len(self.heads) + 1)}---|---|", flush=True)
 
     def add(self, row: Row) -> None:
         self.rows.append(row)
