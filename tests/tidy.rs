@@ -293,6 +293,7 @@ const CRATES: Uses = &[
     ("sim", &["protocol"]),
     ("node/experiment", &[]),
     ("node/generate", &[]),
+    ("node/manual", &[]),
     ("node/blocks", &["base"]),
     ("node/store", &["base", "blocks"]),
     ("node/text", &[]),

@@ -239,8 +239,8 @@ for name in "${names[@]}"; do
 done
 "$logmesh" status --node "$(url a)"
 
-[[ $("$logmesh" compare '{source="shop"}' --since 30m --node "$(url c)") == *"no free connection"* ]] ||
-    fail "logmesh compare does not find the incident"
+compared=$("$logmesh" compare '{source="shop"}' --since 30m --node "$(url c)" 2>&1) || true
+[[ $compared == *"no free connection"* ]] || fail "logmesh compare does not find the incident: $compared"
 
 if [[ ${DEMO_ONCE:-} == 1 ]]; then
     say "All steps succeeded."

@@ -20,6 +20,7 @@ mod lenient;
 mod limits;
 mod login;
 mod lookup;
+mod manual;
 mod mcp;
 mod missing;
 mod objects;

@@ -43,6 +43,7 @@ mod interface {
     pub(crate) mod changes;
     pub(crate) mod commands;
     pub(crate) mod dashboards;
+    pub(crate) mod manual;
     pub(crate) mod openapi;
     pub(crate) mod page;
     pub(crate) mod references;

@@ -1,4 +1,4 @@
-# The alerts of deploy/manual/guides/watching.md, for Prometheus. Name this file in rule_files, and scrape all nodes in the job
+# Alerts for Prometheus, as deploy/manual/guides/watching.md explains. Name this file in rule_files, and scrape all nodes in the job
 # logmesh. For several meshes, use one job for each, and change the job in LogmeshNotReady.
 groups:
   - name: logmesh

@@ -17,6 +17,7 @@ pub mod fields;
 pub mod forwarding;
 pub mod hosts;
 pub mod limits;
+pub mod manual;
 pub mod matching;
 pub mod members;
 pub mod objects;

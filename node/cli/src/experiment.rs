@@ -78,10 +78,12 @@ impl Experiment {
 }
 
 const EXAMPLES: &str = "\
---value, --per-unit, --better, --tolerance, --outcome-unit and --if-empty apply to the --outcome or --guardrail before them.
+The flags --value, --per-unit, --better, --tolerance, --outcome-unit and --if-empty apply
+to the --outcome or --guardrail before them.
 
 Examples:
   logmesh experiment --exposure event:seen --outcome event:bought --unit user --variant model
-  logmesh experiment --key new-ranking --outcome event:bought --outcome-unit user.id --value price --by country
+  logmesh experiment --key new-ranking --outcome event:bought --outcome-unit user.id \\
+      --value price --by country
   logmesh experiment --exposure event:seen --unit user --variant model --split v1=90,v2=10 --check \\
       --outcome event:bought --tolerance 2% --guardrail level:error";

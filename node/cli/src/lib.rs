@@ -31,6 +31,7 @@ mod fake_node;
 mod field;
 mod forget;
 mod generate;
+mod help;
 mod history;
 mod hosts;
 mod import;
@@ -75,7 +76,7 @@ pub type Serve = fn(Config, bool) -> Result<(), Box<dyn Error + Send + Sync>>;
 
 /// Runs the command that the arguments of this process name. Prints errors to the standard error.
 pub fn main(version: &'static str, serve: Serve) -> ExitCode {
-    let definition = || Cli::command().version(version);
+    let definition = || help::complete(Cli::command().version(version));
     let parsed = Cli::from_arg_matches(&definition().get_matches());
     let Cli { command } = parsed.unwrap_or_else(|error| error.format(&mut definition()).exit());
     if matches!(command, Command::Join(_) | Command::Invite(_) | Command::Push(_)) {
@@ -94,7 +95,7 @@ pub fn main(version: &'static str, serve: Serve) -> ExitCode {
 
 /// Stores logs on the hosts that write them, and searches the logs of all hosts from any of them.
 #[derive(Debug, Parser)]
-#[command(name = "logmesh", version, after_help = AFTER_HELP, max_term_width = 110)]
+#[command(name = "logmesh", version, after_help = AFTER_HELP)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -172,7 +173,7 @@ commands! {
     /// Delete log entries on all nodes, after showing them
     ///
     /// Deletes the entries that `logmesh query` finds with the same query and times. They disappear from all answers
-    /// immediately. The data stays on the disks until its retention ends, so you can undo a deletion for 24 hours.
+    /// immediately. You can undo a deletion for 24 hours. Then all nodes erase the data from their disks.
     Delete(delete::Delete),
     /// Copy the logs, deletions, policies and settings of all nodes into a directory or a bucket
     ///
@@ -344,8 +345,8 @@ Start with:
   echo 'hello world' | logmesh push            # in another terminal
   logmesh query hello
 
-These commands need no running node: run, keygen, config, completions.
-Neither do import of a file, generate without --to, and rules test with --drop or --redact.
+These need no running node: run, alerts check, backup verify, backup list, backup prune, keygen, config,
+completions. Neither do import of a file, generate without --to, and rules test with --drop or --redact.
 The others connect to the node at http://127.0.0.1:3100. Set LOGMESH_URL to use another one.
 
 Exit codes:
@@ -373,13 +374,17 @@ mod tests {
 
     #[test]
     fn the_help_names_all_commands_that_need_no_node() {
-        fn connects(command: &clap::Command) -> bool {
-            command.get_arguments().any(|flag| flag.get_id() == "bearer") || command.get_subcommands().any(connects)
+        fn alone(command: &clap::Command) -> Vec<String> {
+            let listed = command.get_subcommands().filter(|inner| !inner.is_hide_set());
+            let named = listed.flat_map(|inner| {
+                let connects = inner.has_subcommands() || inner.get_arguments().any(|flag| flag.get_id() == "bearer");
+                let own = (!connects).then(|| inner.get_name().to_owned());
+                own.into_iter().chain(alone(inner).into_iter().map(|name| format!("{} {name}", inner.get_name())))
+            });
+            named.collect()
         }
-        let cli = Cli::command();
-        let alone = cli.get_subcommands().filter(|command| !command.is_hide_set() && !connects(command));
-        let names: Vec<&str> = alone.map(clap::Command::get_name).collect();
-        assert!(AFTER_HELP.contains(&format!("need no running node: {}.", names.join(", "))), "{names:?}");
+        let names = alone(&Cli::command()).join(", ");
+        assert!(AFTER_HELP.replace('\n', " ").contains(&format!("need no running node: {names}.")), "{names}");
     }
 
     #[test]

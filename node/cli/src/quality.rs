@@ -88,7 +88,10 @@ With --by, the last three also have a gap, such as selection_rate_gap. For numbe
 reciprocal_rank.
 
 Examples:
-  logmesh quality --prediction event:scored --outcome event:settled --id order --score risk --label fraud --by country
-  logmesh quality --prediction event:quoted --outcome event:arrived --id trip --task number --predicted eta --label minutes --step 1d
-  logmesh quality --prediction event:ranked --outcome event:clicked --id request --task ranking --predicted items --item item \\
+  logmesh quality --prediction event:scored --outcome event:settled --id order \\
+      --score risk --label fraud --by country
+  logmesh quality --prediction event:quoted --outcome event:arrived --id trip \\
+      --task number --predicted eta --label minutes --step 1d
+  logmesh quality --prediction event:ranked --outcome event:clicked --id request \\
+      --task ranking --predicted items --item item \\
       --if-missing 0 --wait 1h --version model --against v1 --tolerance ndcg=0.01 --unit user --check";

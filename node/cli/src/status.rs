@@ -16,6 +16,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
+use logmesh_api::manual::Topic;
 use logmesh_api::problems::short;
 use logmesh_api::status::{self, Member, MemberState, Repair, SegmentTotals, Status as Mesh};
 
@@ -50,15 +51,15 @@ impl Status {
             (mesh, answer) = ask(&client)?;
         }
         let mut out = stdout().with_colours(!self.json);
-        let problems = problems::problems(&mesh);
+        let problems = problems::problems(&mesh).0;
         if self.json {
             out.write_all(&answer.body)?;
             writeln!(out)?;
             // The standard output contains only the JSON response, so print the problems to the standard error.
-            problems.iter().filter(|_| self.check).for_each(|problem| warn(problem));
+            problems.iter().filter(|_| self.check).for_each(|(_, problem)| warn(problem));
         } else {
             out.write_all(show(&mesh, Paint::stdout()).as_bytes())?;
-            out.write_all(show_problems(&problems, Paint::stdout()).as_bytes())?;
+            out.write_all(show_problems(&problems, client.base(), Paint::stdout()).as_bytes())?;
         }
         Ok(if self.check && !problems.is_empty() { Exit::Failed } else { Exit::Done })
     }
@@ -168,11 +169,18 @@ fn show_members(mesh: &Mesh, paint: Paint) -> String {
     table(&rows)
 }
 
-fn show_problems(problems: &[String], paint: Paint) -> String {
+/// Names the section of the manual on `node` once after each run of problems with the same topic.
+fn show_problems(problems: &[(Topic, String)], node: &str, paint: Paint) -> String {
     if problems.is_empty() {
         return format!("\n{}\n", paint.paint(Colour::Green, "no problems"));
     }
-    let lines: Vec<String> = problems.iter().map(|problem| format!("- {problem}\n")).collect();
+    let (scheme, rest) = node.split_once("://").unwrap_or_default();
+    let node = format!("{scheme}://{}", rest.rsplit_once('@').map_or(rest, |(_credentials, host)| host));
+    let mut lines = Vec::new();
+    for run in problems.chunk_by(|one, other| one.0 == other.0) {
+        lines.extend(run.iter().map(|(_, problem)| format!("- {problem}\n")));
+        lines.push(format!("  see {}\n", run[0].0.url(&node)));
+    }
     format!("\n{}\n{}", paint.paint(Colour::Red, "problems"), lines.concat())
 }
 
@@ -281,9 +289,13 @@ scrub     oldest check unknown until a first pass over all data has ended
 
     #[test]
     fn problems_are_listed_and_their_absence_too() {
-        assert_eq!(show_problems(&[], Paint::plain()), "\nno problems\n");
-        let problems = ["a is away".to_owned(), "b is full".to_owned()];
-        assert_eq!(show_problems(&problems, Paint::plain()), "\nproblems\n- a is away\n- b is full\n");
+        assert_eq!(show_problems(&[], "", Paint::plain()), "\nno problems\n");
+        let problems =
+            [(Topic::Tokens, "a"), (Topic::Tokens, "b"), (Topic::Archive, "c")].map(|(it, text)| (it, text.into()));
+        assert_eq!(
+            show_problems(&problems, "http://user:secret@n", Paint::plain()),
+            "\nproblems\n- a\n- b\n  see http://n/manual/guides/tokens\n- c\n  see http://n/manual/guides/archive\n"
+        );
     }
 
     #[test]

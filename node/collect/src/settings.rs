@@ -1,4 +1,4 @@
-//! The settings of collection, as the user writes them. `deploy/manual/guides/collecting.md` explains them.
+//! The settings of collection, as the user writes them. `deploy/manual/reference/collection.md` explains them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

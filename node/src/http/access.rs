@@ -36,6 +36,7 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
+use logmesh_api::manual;
 use logmesh_runtime::config::Own;
 
 use super::page;
@@ -128,7 +129,8 @@ impl Access {
 /// scripts, so behind a proxy that changes `Host`, these would seem to come from another site.
 fn is_page(path: &str, headers: &HeaderMap) -> bool {
     let is_opened = headers.get(SEC_FETCH_DEST).is_some_and(|destination| destination == "document");
-    path.starts_with(page::ASSETS) || (is_opened && (page::PATHS.contains(&path) || path.starts_with(page::LINES)))
+    let is_document = page::PATHS.contains(&path) || path.starts_with(page::LINES) || path.starts_with(manual::PATH);
+    path.starts_with(page::ASSETS) || (is_opened && is_document)
 }
 
 /// Tells whether a browser may have sent these headers. Browsers add `Accept-Language` and `User-Agent` to every

@@ -190,7 +190,7 @@ impl App {
         self.refresh_watched(&members).await;
     }
 
-    /// Updates the gauges from which Prometheus derives the same alerts as the mesh does about itself.
+    /// Updates the gauges from which Prometheus derives alerts about the mesh.
     async fn refresh_watched(&self, members: &[Member]) {
         let health = &self.metrics.health;
         let away = members.iter().filter(|member| watchdog::is_away(member));

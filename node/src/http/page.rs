@@ -48,11 +48,20 @@ pub(super) async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Resul
     Ok(([(CACHE_CONTROL, "public, max-age=31536000, immutable")], file.respond(&headers)).into_response())
 }
 
+/// Gives the files that a page of the manual loads their present names.
+pub(super) fn with_assets(html: &str) -> String {
+    PAGE.names
+        .iter()
+        .fold(html.to_owned(), |html, (name, unique)| html.replace(&format!("/{name}\""), &format!("/{unique}\"")))
+}
+
 /// All files, ready to be sent.
 struct Page {
     index: File,
     /// The files that the index refers to. Their names contain the hash of their content.
     assets: BTreeMap<String, File>,
+    /// The plain and the unique name of each.
+    names: Vec<(&'static str, String)>,
 }
 
 impl Page {
@@ -66,7 +75,7 @@ impl Page {
             names.push((*name, unique.clone()));
             assets.insert(unique, file);
         }
-        Self { index: File::new("index.html", include_bytes!("../../web/index.html"), &names), assets }
+        Self { index: File::new("index.html", include_bytes!("../../web/index.html"), &names), assets, names }
     }
 }
 
@@ -114,7 +123,7 @@ fn with_unique_names(content: &[u8], names: &[(&str, String)]) -> Bytes {
 static PAGE: LazyLock<Page> = LazyLock::new(Page::build);
 
 /// The paths at which the page opens. Links on other sites may lead to them.
-pub(super) const PATHS: &[&str] = &["/", "/alerts", "/costs", "/dashboards", "/experiments", "/mesh"];
+pub(super) const PATHS: &[&str] = &["/", "/alerts", "/costs", "/dashboards", "/experiments", "/manual", "/mesh"];
 /// The path of the addresses of lines. Links on other sites may lead to them, too.
 pub(super) const LINES: &str = "/line/";
 /// The path of all other files.
@@ -124,7 +133,7 @@ pub(super) const ASSETS: &str = "/assets/";
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; font-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// The files of the page. Each refers only to files before it. `make web` builds the last three.
+/// The files of the page. Each refers only to files before it. `make web` builds the last five.
 const FILES: &[(&str, &[u8])] = &[
     ("icon.svg", include_bytes!("../../web/icon.svg")),
     ("inter-400.woff2", include_bytes!("../../web/fonts/inter-400.woff2")),
@@ -132,6 +141,8 @@ const FILES: &[(&str, &[u8])] = &[
     ("jetbrains-mono-400.woff2", include_bytes!("../../web/fonts/jetbrains-mono-400.woff2")),
     ("jetbrains-mono-500.woff2", include_bytes!("../../web/fonts/jetbrains-mono-500.woff2")),
     ("licences.txt", include_bytes!("../../web/built/licences.txt")),
+    ("manual.css", include_bytes!("../../web/built/manual.css")),
+    ("manual.js", include_bytes!("../../web/built/manual.js")),
     ("page.css", include_bytes!("../../web/built/page.css")),
     ("page.js", include_bytes!("../../web/built/page.js")),
 ];

@@ -20,7 +20,7 @@ use super::access::{self, Access};
 use super::changes::{Previews, preview};
 use super::push::{elasticsearch, grpc, refusals};
 use super::route::{ADMIN, ALERT, ANY_TOKEN, DELETE, Group, LIST, METRICS, OPEN, PUSH, READ, Route, Variant, plain};
-use super::{admin, audit, auth, delete, latency, offload, openapi, page, push, read, ruler, tail};
+use super::{admin, audit, auth, delete, latency, manual, offload, openapi, page, push, read, ruler, tail};
 use crate::app::{App, SharedApp};
 
 type Routes = Vec<(&'static str, MethodRouter<SharedApp>)>;
@@ -87,7 +87,7 @@ fn table(app: &App) -> Vec<Route> {
     others.into_iter().flatten().chain(own).collect()
 }
 
-/// Returns the probes and the files of the page, which contain no data.
+/// Returns the probes, the files of the page and the manual, which contain no data.
 fn open() -> Routes {
     vec![
         ("/ready", get(admin::ready)),
@@ -100,6 +100,9 @@ fn open() -> Routes {
         ("/dashboards", get(page::index)),
         ("/line/{address}", get(page::line)),
         ("/assets/{name}", get(page::asset)),
+        ("/manual", get(manual::redirect)),
+        ("/manual/", get(manual::index)),
+        ("/manual/{*address}", get(manual::file)),
     ]
 }
 

@@ -108,6 +108,7 @@ pub(super) async fn start(
     network.state_facts(&config, port.address);
     info!(%node, http = %port.address, mesh = %network.address, "node started");
     info!("to search the logs, open {}", port.page_address());
+    info!("the manual is at {}{}", port.page_address().trim_end_matches('/'), logmesh_api::manual::PATH);
 
     let settings = shared_settings::recovered(&config.mesh, &changes);
     let mut machine = logmesh_protocol::config::Config { after_leave, ..config.machine() };

@@ -1,4 +1,4 @@
-// Everything can be done with the keyboard. The dialog lists the keys.
+// Everything can be done with the keyboard. The dialog explains the words of a search, and lists the keys.
 
 import { createRef, type VNode } from "preact";
 import { alertOnThis } from "./alerts/draft";
@@ -23,6 +23,17 @@ export const showHelp = (): void => dialog.current?.showModal();
 const PAGE = 25;
 const focus = (selector: string) => document.querySelector<HTMLElement>(selector)?.focus();
 const onLine = (act: (line: Line) => unknown) => () => active.value && act(active.value);
+
+const WORDS: [example: string, finds: string][] = [
+  ["free connection", "both whole words, in any order and case"],
+  ['"card declined"', "this phrase"],
+  ["time*", "a word that begins like this"],
+  ["-health", "lines without this word"],
+  ["timeout OR refused", "one of the words"],
+  ["service:shop", "a label or a field with this value"],
+  ["status:>=500 took:>250ms", "a number, duration or size beyond a limit"],
+  ["level:error", "lines of this level"],
+];
 
 const SHORTCUTS: [keys: string, text: string][] = [
   ["/", "Query, or find a host"],
@@ -163,15 +174,39 @@ export function Help(): VNode {
   return (
     <dialog
       ref={dialog}
-      aria-label="Keyboard"
+      aria-label="Words and keys"
       onClick={event => event.target === dialog.current && dialog.current?.close()}
     >
       <div class="title">
-        <h2>Keyboard</h2>
+        <h2>Words of a search</h2>
         <button type="button" class="btn" onClick={() => dialog.current?.close()}>
           Close <kbd>esc</kbd>
         </button>
       </div>
+      <dl class="examples">
+        {WORDS.flatMap(([example, finds]) => [
+          <dt key={example} class="mono">
+            {example}
+          </dt>,
+          <dd key={finds}>{finds}</dd>,
+        ])}
+      </dl>
+      <p>
+        The{" "}
+        <a href="manual/" target="_blank">
+          manual
+        </a>{" "}
+        has{" "}
+        <a href="manual/reference/words" target="_blank">
+          all forms of words
+        </a>
+        , and{" "}
+        <a href="manual/reference/logql" target="_blank">
+          LogQL
+        </a>
+        .
+      </p>
+      <h3>Keyboard</h3>
       <ul class="keys">
         {SHORTCUTS.map(([keys, text]) => (
           <li key={keys}>

@@ -45,6 +45,7 @@ import {
 import { hasStatus } from "./send";
 import { resume, session } from "./session";
 import { SignIn } from "./signin";
+import { dark, preferredTheme, THEME } from "./theme";
 import { Toast } from "./toast";
 import { Toolbar, Unseen } from "./toolbar";
 import { Translation } from "./translation";
@@ -132,7 +133,10 @@ function Header(): VNode {
           <path d="M8 2.75a5.25 5.25 0 0 1 0 10.5z" fill="currentColor" />
         </svg>
       </button>
-      <button type="button" class="btn wide" aria-label="Keyboard shortcuts" onClick={showHelp}>
+      <a class="btn" href="manual/" target="_blank">
+        Manual
+      </a>
+      <button type="button" class="btn wide" aria-label="Words and keys" onClick={showHelp}>
         <kbd>?</kbd>
       </button>
     </header>
@@ -190,17 +194,8 @@ const Page = (): VNode => (
   </>
 );
 
-const THEME = "logmesh.theme";
-const dark = matchMedia("(prefers-color-scheme: dark)");
-
 function chooseTheme(): void {
-  let chosen: string | null = null;
-  try {
-    chosen = localStorage.getItem(THEME);
-  } catch {
-    // Without storage, the page follows the system.
-  }
-  theme.value = chosen === "dark" || chosen === "light" ? chosen : dark.matches ? "dark" : "light";
+  theme.value = preferredTheme();
 }
 
 /** Changes the theme. The choice is forgotten when it is that of the system again. */

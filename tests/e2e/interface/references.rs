@@ -5,6 +5,8 @@ mod metrics;
 
 use std::fs;
 
+pub(crate) use self::commands::pages_of_commands;
+
 /// Fails if the page `name` of the manual differs from `text`, and says how to update it.
 pub(crate) fn assert_current(name: &str, text: &str) {
     let generated = format!("{}/{name}", env!("CARGO_TARGET_TMPDIR"));

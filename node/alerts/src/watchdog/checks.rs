@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use logmesh_api::hosts::{COLLECTION, Host, HostState};
+use logmesh_api::manual::Topic;
 use logmesh_api::problems::{self, called, short};
 use logmesh_api::status::{Member, MemberState};
 use logmesh_protocol::time::Timestamp;
@@ -17,6 +18,7 @@ use crate::alert::{Observed, Pairs};
 pub struct Check {
     /// The name of the alert.
     pub name: &'static str,
+    topic: Topic,
     severity: &'static str,
     /// The rule's `for`, in fifths of `alerts.watch_after`.
     fifths: u32,
@@ -56,45 +58,74 @@ pub struct Token {
 
 /// All rules, in the order of the group.
 pub const CHECKS: &[Check] = &[
-    Check { name: "LogmeshNodeAway", severity: "critical", fifths: 1, find: away },
-    Check { name: "LogmeshCopiesMissing", severity: "critical", fifths: 5, find: copies },
-    Check { name: "LogmeshDiskRefusesRecords", severity: "critical", fifths: 1, find: unwritable },
+    Check { name: "LogmeshNodeAway", topic: Topic::Away, severity: "critical", fifths: 1, find: away },
+    Check { name: "LogmeshCopiesMissing", topic: Topic::Copies, severity: "critical", fifths: 5, find: copies },
+    Check { name: "LogmeshDiskRefusesRecords", topic: Topic::Disk, severity: "critical", fifths: 1, find: unwritable },
     Check {
         name: "LogmeshDiskFilling",
+        topic: Topic::Disk,
         severity: "warning",
         fifths: 1,
         find: |facts| own(facts, Trouble::DiskFilling),
     },
     Check {
         name: "LogmeshCollectionFailing",
+        topic: Topic::Collection,
         severity: "warning",
         fifths: 5,
         find: |facts| own(facts, Trouble::Collection).into_iter().chain(troubled(facts, true)).collect(),
     },
-    Check { name: "LogmeshArchiveFailing", severity: "warning", fifths: 5, find: |facts| own(facts, Trouble::Archive) },
-    Check { name: "LogmeshJobFailed", severity: "warning", fifths: 5, find: |facts| own(facts, Trouble::Job) },
-    Check { name: "LogmeshRuleFailing", severity: "warning", fifths: 5, find: |facts| own(facts, Trouble::Rule) },
-    Check { name: "LogmeshTokenExpiring", severity: "warning", fifths: 0, find: tokens },
+    Check {
+        name: "LogmeshArchiveFailing",
+        topic: Topic::Archive,
+        severity: "warning",
+        fifths: 5,
+        find: |facts| own(facts, Trouble::Archive),
+    },
+    Check {
+        name: "LogmeshJobFailed",
+        topic: Topic::Jobs,
+        severity: "warning",
+        fifths: 5,
+        find: |facts| own(facts, Trouble::Job),
+    },
+    Check {
+        name: "LogmeshRuleFailing",
+        topic: Topic::Alerts,
+        severity: "warning",
+        fifths: 5,
+        find: |facts| own(facts, Trouble::Rule),
+    },
+    Check { name: "LogmeshTokenExpiring", topic: Topic::Tokens, severity: "warning", fifths: 0, find: tokens },
     Check {
         name: "LogmeshCertificateExpiring",
+        topic: Topic::Certificates,
         severity: "warning",
         fifths: 0,
         find: |facts| own(facts, Trouble::Certificate),
     },
     Check {
         name: "LogmeshForwarderSilent",
+        topic: Topic::Forwarders,
         severity: "critical",
         fifths: 0,
         find: |facts| in_state(facts, &HostState::Silent),
     },
     Check {
         name: "LogmeshForwarderLate",
+        topic: Topic::Forwarders,
         severity: "warning",
         fifths: 5,
         find: |facts| in_state(facts, &HostState::Late),
     },
-    Check { name: "LogmeshForwarderTroubled", severity: "warning", fifths: 5, find: |facts| troubled(facts, false) },
-    Check { name: UNMATCHED, severity: "warning", fifths: 30, find: unmatched },
+    Check {
+        name: "LogmeshForwarderTroubled",
+        topic: Topic::Forwarders,
+        severity: "warning",
+        fifths: 5,
+        find: |facts| troubled(facts, false),
+    },
+    Check { name: UNMATCHED, topic: Topic::Alerts, severity: "warning", fifths: 30, find: unmatched },
 ];
 
 /// The name of the alert about rules that match nothing.
@@ -111,6 +142,7 @@ pub fn rules(watch_after: Duration) -> String {
             "for": fifths(check.fifths),
             "keep_firing_for": fifths((check.fifths / 5).max(1)),
             "labels": { "severity": check.severity },
+            "annotations": { "runbook_url": check.topic.url("{{ $externalURL }}") },
         })
     });
     json!({ "name": "mesh", "interval": show_duration(interval(watch_after)), "rules": rules.collect::<Vec<_>>() })

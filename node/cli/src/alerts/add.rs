@@ -231,7 +231,8 @@ impl Add {
 const NAMESPACE: &str = "quick";
 const EXAMPLES: &str = "\
 Examples:
-  logmesh alerts add ManyErrors '{app=\"shop\"} |= \"error\"' --above 100 --for 5m --severity critical --label team=shop
+  logmesh alerts add ManyErrors '{app=\"shop\"} |= \"error\"' --above 100 --for 5m \\
+      --severity critical --label team=shop
   logmesh alerts add FewOrders 'order placed' --below 10 --window 1h --team '{app=\"shop\"}'
   logmesh alerts add HostSilent '{job=\"syslog\"}' --silent host --test
   logmesh alerts add NewError level:error --new-pattern --by service_name

@@ -22,7 +22,7 @@ pub(super) struct Silence {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Keep alerts from webhooks, Slack and ntfy for some time
+    /// Keep alerts from all receivers except Alertmanager for some time
     Add(Add),
     /// List the silences that have not ended
     List(Place),

@@ -1,6 +1,7 @@
 //! Lists the problems of a mesh, and what to do about them. `logmesh status --check` succeeds if and only if there are
 //! none.
 
+use logmesh_api::manual::Topic;
 use logmesh_api::problems::{self as shared, DELETE_NOW};
 use logmesh_api::status::{DiskState, Member, MemberState, NodeState};
 
@@ -8,52 +9,76 @@ use super::super::output::{human_bytes, human_count, printable};
 use super::super::retention;
 use super::{Mesh, called, short, time_left};
 
+/// The sentences about problems, with the section of the manual for each.
+#[derive(Debug, Default)]
+pub(super) struct Problems(pub(super) Vec<(Topic, String)>);
+
+impl Problems {
+    fn add(&mut self, topic: Topic, sentences: impl IntoIterator<Item = String>) {
+        self.0.extend(sentences.into_iter().map(|sentence| (topic, sentence)));
+    }
+
+    fn push(&mut self, topic: Topic, sentence: String) {
+        self.0.push((topic, sentence));
+    }
+}
+
 /// Returns one sentence for each problem.
-pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
+pub(super) fn problems(mesh: &Mesh) -> Problems {
     let mut problems = own_problems(mesh);
-    problems.extend(mesh.jobs.iter().filter_map(super::jobs::problem));
-    problems.extend(mesh.collect.iter().flat_map(shared::collection).map(|problem| printable(&problem)));
-    problems.extend(mesh.kubernetes_problems.iter().map(|problem| printable(problem)));
-    problems.extend(super::balance::problem(mesh));
-    problems.extend(mesh.archive.iter().flat_map(|archive| &archive.problems).map(|problem| printable(problem)));
-    problems.extend(super::rules::problems(mesh));
-    problems.extend(super::alerts::problems(&mesh.alerts));
-    problems.extend(super::forwarders::problems(mesh));
+    problems.add(Topic::Jobs, mesh.jobs.iter().filter_map(super::jobs::problem));
+    problems.add(Topic::Collection, mesh.collect.iter().flat_map(shared::collection).map(|it| printable(&it)));
+    problems.add(Topic::Kubernetes, mesh.kubernetes_problems.iter().map(|problem| printable(problem)));
+    problems.add(Topic::Disk, super::balance::problem(mesh));
+    problems.add(Topic::Archive, mesh.archive.iter().flat_map(|archive| &archive.problems).map(|it| printable(it)));
+    problems.add(Topic::Rules, super::rules::problems(mesh));
+    problems.add(Topic::Receivers, super::alerts::problems(&mesh.alerts));
+    problems.add(Topic::Forwarders, super::forwarders::problems(mesh));
     if mesh.no_peer_answers.is_some() {
         // The other nodes probably work, and this one has the problem.
         return problems;
     }
-    problems.extend(mesh.refused.iter().map(|refused| {
-        let node = mesh
-            .members
-            .iter()
-            .find(|member| member.node == refused.node)
-            .map_or(short(&refused.node).to_owned(), called);
-        format!("{node} is refused: {}", printable(&refused.reason))
-    }));
-    problems.extend(mesh.remaining().filter(|member| !member.own).flat_map(member_problems));
+    problems.add(
+        Topic::Away,
+        mesh.refused.iter().map(|refused| {
+            let node = mesh
+                .members
+                .iter()
+                .find(|member| member.node == refused.node)
+                .map_or(short(&refused.node).to_owned(), called);
+            format!("{node} is refused: {}", printable(&refused.reason))
+        }),
+    );
+    mesh.remaining().filter(|member| !member.own).for_each(|member| add_member(&mut problems, member));
     let given_up = mesh.members.iter().filter(|member| member.given_up && !member.own);
-    problems.extend(given_up.map(|member| printable(&shared::given_up(member))));
-    problems.extend(mesh.exceeded_budgets.iter().filter_map(retention::excess).map(|said| printable(&said)));
+    problems.add(Topic::Away, given_up.map(|member| printable(&shared::given_up(member))));
+    problems
+        .add(Topic::Retention, mesh.exceeded_budgets.iter().filter_map(retention::excess).map(|said| printable(&said)));
     let copies = mesh.copies;
     if let Some(problem) = shared::too_few_nodes(&mesh.members, copies) {
-        problems.push(problem);
+        problems.push(Topic::Copies, problem);
     } else if mesh.segments.under_copied > 0 {
         let (under_copied, count) = (human_count(mesh.segments.under_copied), human_count(mesh.segments.count));
-        problems.push(format!(
+        problems.push(Topic::Copies, format!(
             "{under_copied} of {count} segments (hours of logs from one node) have fewer than {copies} copies; the nodes \
              make them as soon as they can"
         ));
     }
     if mesh.repair.missing_batches > 0 {
         let (missing, time) = (human_count(mesh.repair.missing_batches), time_left(mesh.repair.remaining_seconds));
-        problems.push(format!("this node lacks about {missing} batches, and fetches them from the others{time}"));
+        problems.push(
+            Topic::Copies,
+            format!("this node lacks about {missing} batches, and fetches them from the others{time}"),
+        );
     }
     if mesh.repair.unrestored_batches > 0 {
-        problems.push(format!(
-            "{} damaged batches were found on this node's disk; they are fetched from other nodes. Check the disk",
-            human_count(mesh.repair.unrestored_batches)
-        ));
+        problems.push(
+            Topic::Disk,
+            format!(
+                "{} damaged batches were found on this node's disk; they are fetched from other nodes. Check the disk",
+                human_count(mesh.repair.unrestored_batches)
+            ),
+        );
     }
     problems
 }
@@ -63,42 +88,44 @@ pub(super) fn is_only_copying(mesh: &Mesh) -> bool {
     let mut copied = mesh.clone();
     (copied.segments.under_copied, copied.repair.missing_batches) = (0, 0);
     copied.members.iter_mut().for_each(|member| member.owed_batches = 0);
-    !problems(mesh).is_empty() && problems(&copied).is_empty()
+    !problems(mesh).0.is_empty() && problems(&copied).0.is_empty()
 }
 
-fn own_problems(mesh: &Mesh) -> Vec<String> {
-    let mut problems = Vec::new();
+fn own_problems(mesh: &Mesh) -> Problems {
+    let mut problems = Problems::default();
     match mesh.state {
-        NodeState::Left => problems
-            .push("this node has left the mesh; stop it, or let it join again with `logmesh leave --undo`".to_owned()),
+        NodeState::Left => problems.push(
+            Topic::Hosts,
+            "this node has left the mesh; stop it, or let it join again with `logmesh leave --undo`".to_owned(),
+        ),
         NodeState::Leaving => {
-            problems.push("this node is leaving the mesh; stop it when its state is `left`".to_owned())
+            problems.push(Topic::Hosts, "this node is leaving the mesh; stop it when its state is `left`".to_owned())
         }
-        NodeState::Stopping => problems.push("this node is stopping".to_owned()),
+        NodeState::Stopping => problems.push(Topic::Hosts, "this node is stopping".to_owned()),
         // A failed disk is reported separately below.
         NodeState::Running | NodeState::Other(_) if mesh.disk.state == DiskState::Failed => {}
         NodeState::Running | NodeState::Other(_) => {
             let unready = || if mesh.ready { None } else { Some("its log says why".to_owned()) };
             let reason = mesh.unready_reason.clone().or(mesh.no_peer_answers.clone()).or_else(unready);
             let state = if mesh.ready { "has not reached its mesh" } else { "is not ready" };
-            problems.extend(reason.map(|reason| format!("this node {state}: {}", printable(&reason))));
+            problems.add(Topic::Away, reason.map(|reason| format!("this node {state}: {}", printable(&reason))));
         }
     }
-    problems.extend(mesh.undecryptable_sources.iter().map(|source| {
+    problems.add(Topic::Away, mesh.undecryptable_sources.iter().map(|source| {
         format!(
             "gossip from {} cannot be decrypted, because its mesh secret differs from this node's. Give both the same \
              secret. If `logmesh invite` or `logmesh join` has saved a new secret on this host, restart this node",
             printable(source)
         )
     }));
-    problems.extend(mesh.repair.is_scrub_overdue.then(|| {
+    problems.add(Topic::Disk, mesh.repair.is_scrub_overdue.then(|| {
         "the scrub is overdue: some data on this node was not checked for damage within store.scrub_period. The node \
          catches up; if this lasts, look for unreadable segments in its log, or choose a longer period"
             .to_owned()
     }));
     match mesh.disk.state {
         DiskState::Writable | DiskState::Unknown => {}
-        DiskState::Full => problems.push(format!(
+        DiskState::Full => problems.push(Topic::Disk, format!(
             "this node's disk is full, so it refuses pushes: {} are free, less than store.disk_reserve{}. Free some space. \
              {DELETE_NOW}",
             human_bytes(mesh.disk.free_bytes),
@@ -106,27 +133,25 @@ fn own_problems(mesh: &Mesh) -> Vec<String> {
         )),
         DiskState::Failed | DiskState::Other(_) => {
             let why = printable(mesh.disk.error.as_deref().unwrap_or("its log says why"));
-            problems.push(format!("this node cannot write to its disk: {why}"));
+            problems.push(Topic::Disk, format!("this node cannot write to its disk: {why}"));
         }
     }
     problems
 }
 
-fn member_problems(member: &Member) -> Vec<String> {
-    let mut problems = Vec::new();
+fn add_member(problems: &mut Problems, member: &Member) {
     let name = called(member);
     match member.state {
-        MemberState::Live => problems.extend(shared::disk(member).as_deref().map(printable)),
-        MemberState::Away => problems.push(printable(&shared::away(member))),
-        MemberState::Leaving => problems.push(format!("{name} is leaving the mesh")),
+        MemberState::Live => problems.add(Topic::Disk, shared::disk(member).as_deref().map(printable)),
+        MemberState::Away => problems.push(Topic::Away, printable(&shared::away(member))),
+        MemberState::Leaving => problems.push(Topic::Hosts, format!("{name} is leaving the mesh")),
         // Refused members are reported separately.
         MemberState::Refused | MemberState::Departed | MemberState::Other(_) => {}
     }
     if member.owed_batches > 0 {
         let (batches, bytes) = (human_count(member.owed_batches), human_bytes(member.owed_bytes));
-        problems.push(format!("{batches} batches ({bytes}) are still to be copied to {name}"));
+        problems.push(Topic::Copies, format!("{batches} batches ({bytes}) are still to be copied to {name}"));
     }
-    problems
 }
 
 #[cfg(test)]
@@ -176,17 +201,17 @@ mod tests {
                 mesh.refused.push(RefusedPeer { node: mesh.members[1].node.clone(), reason });
             }),
         ];
-        assert_eq!(problems(&mesh()), [""; 0]);
+        assert_eq!(problems(&mesh()).0, []);
         assert!(!is_only_copying(&mesh()));
         for (wanted, change) in cases {
             let mut mesh = mesh();
             change(&mut mesh);
-            let found = problems(&mesh);
-            assert!(found.len() == 1 && found[0].contains(wanted), "{wanted}: {found:?}");
+            let found = problems(&mesh).0;
+            assert!(found.len() == 1 && found[0].1.contains(wanted), "{wanted}: {found:?}");
         }
         let mut departed = mesh();
         departed.copies = 1;
         departed.members[1].state = MemberState::Departed;
-        assert_eq!(problems(&departed), [""; 0]);
+        assert_eq!(problems(&departed).0, []);
     }
 }

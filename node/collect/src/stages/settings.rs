@@ -1,4 +1,4 @@
-//! The stages of a job, as the user writes them. They have Promtail's names. `deploy/manual/guides/promtail.md` explains them.
+//! The stages of a job, as the user writes them. They have Promtail's names. `deploy/manual/reference/stages.md` explains them.
 
 use std::collections::BTreeMap;
 

@@ -62,7 +62,10 @@ so change them with `logmesh set`. Such a change applies to all nodes and wins o
     ),
     ("replication", "Copies on other nodes."),
     ("store", "Data on the disk of this node."),
-    ("limits", "Limits for incoming logs. Records beyond a limit are refused; the others of the same push are stored."),
+    (
+        "limits",
+        "Limits for incoming logs. A record beyond a limit is adapted or refused; the rest of its push is stored.",
+    ),
     ("query", "Limits for queries."),
     ("alerts", "Alerting and recording rules. Use the same settings on all nodes. See deploy/manual/guides/alerts.md."),
     (

@@ -174,7 +174,7 @@ settings! {
     /// Format of the log, which goes to the standard error: text or json.
     "node.log_format": own.log_format as log_format;
     /// Memory of the node, from which it derives the sizes of its caches and its limits for pushes and queries. The
-    /// default is lower if the host or the node's cgroup has less to spare. See deploy/manual/evidence/performance.md.
+    /// default is lower if the host or the node's cgroup has less to spare. See deploy/manual/reference/memory.md.
     "node.memory": own.memory as size in "256MiB"..="1TiB";
     /// Maximum cores that searches and sealing use together. With 0, they use all cores, or the CPU quota of the node's
     /// cgroup if it has one.

@@ -46,6 +46,8 @@ function Entry({ alert, isSilenced }: { alert: Active; isSilenced: boolean }): V
   const { rule, labels, annotations, state, activeAt, value } = alert;
   const summary = annotations.summary ?? annotations.description;
   const name = cut(rule.name);
+  // Users write the annotations of other rules. The address of the evaluating node may not be reachable from here.
+  const section = rule.group.tenant ? undefined : annotations.runbook_url?.match(/\/(manual\/[\w/#-]+)$/)?.[1];
   return (
     <li>
       <Badge state={state} />
@@ -63,6 +65,11 @@ function Entry({ alert, isSilenced }: { alert: Active; isSilenced: boolean }): V
         <Link to={placeOfAlert(rule, labels, Date.parse(activeAt))} name={`Lines of ${name}`}>
           Lines
         </Link>
+        {section && (
+          <a class="btn" href={section} target="_blank" aria-label={`What to do about ${name}`}>
+            What to do
+          </a>
+        )}
         <SilenceButton labels={labels} name={name} />
       </span>
     </li>

@@ -1,4 +1,4 @@
-// Dashboards as the nodes store them, and the requests for them. `deploy/manual/guides/dashboards.md` describes the fields.
+// Dashboards as the nodes store them, and the requests for them. `deploy/manual/reference/dashboard-files.md` describes the fields.
 
 import type { Narrow, Present } from "../narrow";
 import { ask, bounds, getJson, request } from "../node";

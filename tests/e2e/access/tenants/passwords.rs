@@ -5,7 +5,7 @@ use crate::harness::{Weight, run_logmesh};
 #[test]
 fn the_rule_of_the_manual_redacts_passwords_and_nothing_else() {
     let _turn = Weight::Light.turn();
-    let manual = include_str!("../../../../deploy/manual/guides/limits.md");
+    let manual = include_str!("../../../../deploy/manual/guides/rules.md");
     let flags =
         manual.lines().find_map(|line| line.strip_prefix("logmesh rules add passwords ")).expect("it has the rule");
     let sent: Vec<String> = LINES.iter().map(|line| line.replace(['«', '»'], "")).collect();

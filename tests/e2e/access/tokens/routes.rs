@@ -323,7 +323,7 @@ const QUERIES: [&str; 8] = [
 ];
 const HEAD: &str = "# Routes and rights
 
-The statuses that a node with [tokens](../guides/security.md) returns. `tests/e2e/access/tokens/routes.rs` produces this table from the node's own
+The statuses that a node with [tokens](../guides/tokens.md) returns. `tests/e2e/access/tokens/routes.rs` produces this table from the node's own
 list of routes. Routes that return no tenant's logs ignore the tenant. In the last column, a read token with a selector asks for
 other streams, and a second test shows that these change no answer. A 400, 404 or 415 means that the test's parameters do not suit the route.
 

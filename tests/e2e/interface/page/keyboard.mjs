@@ -107,7 +107,7 @@ await run(async open => {
   await eventually(async () => assert.match(page.url(), /since=2h/));
 
   await press("?");
-  await page.getByRole("dialog", { name: "Keyboard" }).waitFor();
+  await page.getByRole("dialog", { name: "Words and keys" }).waitFor();
   await look(page, "help");
   await press("Escape", "m");
   await page.locator(".nodes tbody tr").first().waitFor();

@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use logmesh_api::manual::PATH;
+
 use super::assert_current;
 use crate::harness::{Weight, binary};
 
@@ -16,6 +18,13 @@ fn the_reference_of_commands_is_current() {
     assert_current("commands.md", &format!("{HEAD}{sections}{CONNECTION}{}", table(connection.iter())));
 }
 
+/// Returns the name of each command, and the address of its page in the manual.
+pub(crate) fn pages_of_commands() -> Vec<(String, String)> {
+    let mut commands = Vec::new();
+    read_commands(&[], &mut commands);
+    commands.into_iter().map(|help| (help.name, help.page)).collect()
+}
+
 /// The help text of one command.
 #[derive(Default)]
 struct Help {
@@ -28,6 +37,8 @@ struct Help {
     entries: Vec<Entry>,
     /// The paragraphs after the flags, such as examples.
     notes: Vec<String>,
+    /// The address of its page in the manual.
+    page: String,
 }
 
 /// A command, an argument or a flag.
@@ -74,8 +85,11 @@ impl Help {
         }
         for part in parts {
             let (title, list) = part.split_once('\n').unwrap_or((&part, ""));
-            if title == "Commands:" {
-                help.commands = entries(list);
+            if let Some((_, address)) = part.strip_prefix("Manual").and_then(|url| url.split_once(PATH)) {
+                help.page = address.to_owned();
+            } else if title == "Commands:" || (help.name == "logmesh" && help.entries.is_empty() && title != "Options:")
+            {
+                help.commands.extend(entries(list));
             } else if list.trim_start().starts_with(['-', '<', '[']) {
                 help.entries.extend(entries(list));
             } else {
@@ -105,7 +119,11 @@ impl Help {
         if !self.notes.is_empty() {
             text += &format!("\n```text\n{}\n```\n", self.notes.join("\n\n"));
         }
-        text
+        match self.page.strip_prefix("files/") {
+            _ if self.page.is_empty() => text,
+            Some(path) => text + &format!("\nSee [{path}](../../../{path}).\n"),
+            None => text + &format!("\nSee [{0}](../{0}.md).\n", self.page),
+        }
     }
 }
 

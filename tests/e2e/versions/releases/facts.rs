@@ -76,12 +76,16 @@ pub(super) fn setting(line: &str) -> Option<&str> {
 
 fn help(text: &str) -> BTreeSet<String> {
     let (mut facts, mut heading, mut arguments) = (BTreeSet::new(), "", 0);
+    // The first help lists its commands in groups.
+    let groups =
+        text.split_once("Usage: logmesh <").and_then(|(_, rest)| rest.split("\nOptions:").next()).unwrap_or("");
     for line in text.lines().filter(|line| !line.is_empty()) {
         let (entry, indent) = (line.trim_start(), line.len() - line.trim_start().len());
         let head = entry.split("  ").next().unwrap();
         match (heading, indent) {
             (_, 0) => heading = line,
             ("Commands:", 2) => _ = facts.insert(format!("command {head}")),
+            (_, 2) if groups.contains(&format!("\n{heading}\n")) => _ = facts.insert(format!("command {head}")),
             ("Arguments:", 2) => {
                 arguments += 1;
                 facts.insert(format!("argument {arguments}"));
