@@ -17,7 +17,7 @@ impl QueryService {
     /// Returns the time up to which stored entries may have a text, and at least `now`. The stages of `with_text` find its plain form.
     ///
     /// In the near future, any entry counts, because it may have an escaped form. If that search is incomplete, so does each
-    /// time that a push may have now.
+    /// time that a push may have now. [`Self::may_be_far_ahead`] notices what the search of later times has left.
     pub async fn last_time_of_text(&self, scope: &Scope, with_text: LogExpr, now: Timestamp) -> Timestamp {
         let [near_end, far_end] = [NEAR_MAX, FAR_MAX].map(|ahead| now.saturating_add(ahead));
         let (mut near, mut far) = (now, now);
@@ -30,6 +30,15 @@ impl QueryService {
             near = near.max(now.saturating_add(allowed.min(NEAR_MAX)));
         }
         near.max(far)
+    }
+
+    /// Returns whether entries after `end` may be stored so far ahead that [`Self::last_time_of_text`] can have missed their text.
+    pub async fn may_be_far_ahead(&self, scope: &Scope, end: Timestamp, now: Timestamp) -> bool {
+        let last = end.max(now.saturating_add(NEAR_MAX));
+        let range = TimeRange { start: last.saturating_add(Duration::from_nanos(1)), end: now.saturating_add(FAR_MAX) };
+        let mut newest = last;
+        let search = timeout(SEARCH_MAX, self.raise_to_newest(scope, &[], range, &mut newest));
+        range.start < range.end && (!matches!(search.await, Ok(Ok(_))) || newest > last)
     }
 
     /// Raises `time` to that of the newest entry which passes `stages`. Returns whether the search was complete.

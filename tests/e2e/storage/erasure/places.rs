@@ -14,6 +14,7 @@ use super::{HOUR_NANOS, MARKER, delete, forms, is_erased, secret_query, wait_sta
 use crate::harness::s3::Fault;
 use crate::harness::webhook::Webhook;
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, S3, SHORT_TIMEOUT, Weight, count, eventually, now_nanos};
+use crate::mesh::clocks::restart_with_clock;
 
 #[test]
 fn a_text_leaves_all_streams_the_audit_trail_the_alerts_the_policies_and_the_archive() {
@@ -207,6 +208,19 @@ fn a_text_leaves_the_entries_that_are_dated_ahead() {
     assert!(mesh.nodes.iter().all(|node| forms(&node.plan.data).is_empty()));
     push(400, MARKER);
     assert!(find().contains(MARKER), "the request ends with the newest entry that was stored");
+}
+
+#[test]
+fn the_status_names_entries_so_far_ahead_that_they_may_keep_a_text() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start(1, &[]);
+    restart_with_clock(&mut mesh.nodes[0], "+3d");
+    let entry = json!([(now_nanos() + 72 * HOUR_NANOS).to_string(), MARKER.replace('-', "%2D")]);
+    mesh.client(0).push(&json!({ "app": "shop" }), vec![entry]);
+    restart_with_clock(&mut mesh.nodes[0], "+0");
+    delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
+    let status = wait_status(&mesh.nodes[0], |status| is_erased(status) || status.contains("erased; see below"));
+    assert!(!is_erased(&status) && status.contains("more than a day ahead"), "{status}");
 }
 
 /// Starts nodes that keep records for a day, and upload at once.
