@@ -1,5 +1,6 @@
 //! The handle to the policies: rows of text that all nodes share, such as tokens, limits and rules.
 
+pub mod expiry;
 pub mod kinds;
 pub mod retention;
 pub mod slots;

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
+use logmesh_api::transfer::SNAPSHOT_PATH;
+use logmesh_runtime::snapshot::Snapshot;
 use serde_json::{Value, json};
 
 use super::routes::{load, push_line};
@@ -65,6 +67,45 @@ fn a_kept_chart_equals_its_logs_and_outlives_them_with_the_rights_of_its_rule() 
     admin.run("delete --text ann-adams --now --yes");
     wait_erased(&admin, 2);
     assert_eq!(past.kept(&admin, "")["result"].to_string(), kept.to_string().replace("ann-adams", "******"));
+}
+
+#[test]
+fn lines_that_have_expired_stay_missed_after_a_longer_retention_another_class_and_a_restore() {
+    let _turn = Weight::Light.turn();
+    let [mesh, other] = [(); 2].map(|()| Mesh::start(1, &[("LOGMESH_COPIES", "1")]));
+    let admin = mesh.client(0);
+    let run =
+        |commands: &str| commands.split("; ").for_each(|command| _ = admin.run(&format!("retention {command} --yes")));
+    admin.run(CLASS);
+    run("set short --keep 1d; assign short --selector {app=`old`}");
+    let past = Past::push(&admin);
+    admin.push(
+        &json!({ "team": "cart", "app": "old" }),
+        [[((past.start + 601) * SECOND).to_string(), "user=old".into()]],
+    );
+    run("set short --keep 1h; apply short");
+    let backup = mesh.directory().join("backup").display().to_string();
+    eventually(LONG_TIMEOUT, "the line has expired", || {
+        (!past.of_logs(&admin).to_string().contains("old")).then_some(())
+    });
+    eventually(LONG_TIMEOUT, "the node has saved this", || {
+        let state = Snapshot::decode(&admin.get(SNAPSHOT_PATH).ok()?.body).ok()?;
+        state.policies.with_prefix("expired/").next().map(drop)
+    });
+    let check = |client: &Client, number: u8| {
+        load(client, "n", &group("users", "10m", &format!("{USERS} + {number} * 0")));
+        let chart = eventually(LONG_TIMEOUT, "the chart is filled", || {
+            Some(past.kept(client, "")).filter(|chart| chart["filling"] == false)
+        });
+        assert_eq!(states(&chart), "giii", "{number}");
+    };
+    run("set short --keep 1d");
+    check(&admin, 1);
+    run("unassign --selector {app=`old`}");
+    check(&admin, 2);
+    admin.run(&format!("backup --to {backup}"));
+    other.client(0).run(&format!("restore --from {backup} --yes"));
+    check(&other.client(0), 3);
 }
 
 #[test]

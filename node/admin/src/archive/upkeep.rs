@@ -45,7 +45,8 @@ pub(crate) async fn expire(objects: Objects<'_>, firsts: &[(Class, Window)]) -> 
             let listed = bucket.list(&day_prefix(class, day)).await?.into_iter().map(|listed| listed.name);
             let past: Vec<String> =
                 listed.filter(|name| Name::parse(name).is_some_and(|it| it.window < first)).collect();
-            let count = past.len();
+            let (count, last) = (past.len(), past.iter().filter_map(|name| Some(Name::parse(name)?.window)).max());
+            last.into_iter().for_each(|window| objects.metrics.note_expired(class, window));
             let deletions = stream::iter(past).map(|name| async move { bucket.delete(&name).await });
             deletions.buffer_unordered(DELETIONS_AT_ONCE).try_collect::<()>().await?;
             if count > 0 {

@@ -47,6 +47,7 @@ pub(super) fn all(table: &Arc<PolicyTable>, default: Duration) -> Vec<Object> {
             | Policy::RuleMark
             | Policy::RuleReach
             | Policy::Eviction
+            | Policy::Expiry
             | Policy::Shed
             | Policy::Deletions
             | Policy::Archive

@@ -49,6 +49,7 @@ kinds! {
     Assignment: "retention/assigned/", CLASS, Rewound("assignments of classes"), Reported, Refused, History;
     Eviction: "retention/evicted/", CLASS, Merged("warnings about evicted hours"), Reported, Refused, Never;
     Class: "retention/", CLASS, Skipped, Reported, Refused, History;
+    Expiry: "expired/", SETTING, Merged("times of expired hours"), Reported, Allowed, Never;
     Shed: placement::SHED_PREFIX, SETTING, Skipped, Reported, Allowed, Never;
     Deletions: "deletions/", SETTING, Skipped, Reported, Refused, Never;
     Archive: archive::PREFIX, SETTING, Skipped, Reported, Allowed, Never;

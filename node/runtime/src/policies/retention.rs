@@ -16,7 +16,7 @@ use logmesh_protocol::retention::{DEFAULT_NAME, Definition, Definitions, Terms, 
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
-use super::PolicyError;
+use super::{PolicyError, expiry};
 use crate::mesh::Groups;
 
 #[cfg(test)]
@@ -98,6 +98,23 @@ impl Retention {
     /// Returns the name of a class. An assignment can reach a node before its class.
     pub fn name(&self, class: Class) -> &str {
         self.find(class).map_or(if class == Class::DEFAULT { DEFAULT_NAME } else { "(unknown)" }, |(name, _)| name)
+    }
+
+    /// Returns the time from which no record of some streams is known to have expired. They may now get `classes`, and `may_match`
+    /// tells whether a selector can cover one of them.
+    pub fn whole_from(&self, tenant: &str, classes: &[Class], may_match: impl Fn(&StreamMatcher) -> bool) -> Timestamp {
+        let expired = |class: Class| expiry::before(&self.table, class).start();
+        let prefix = assignment_key(tenant, None);
+        let changed_at = self.table.rows().filter_map(|row| {
+            let selector = row.key.strip_prefix(&prefix)?;
+            let applies = selector.is_empty() || parse_selector(selector).is_ok_and(|selector| may_match(&selector));
+            // A removal has no time.
+            applies.then(|| if row.value.is_some() { row.version } else { Timestamp::MAX })
+        });
+        // Before their last assignment, the streams may have had any class of the tenant.
+        let used = used_classes(&self.table).filter_map(|(other, class)| (other == tenant).then_some(class));
+        let earlier = used.chain([Class::DEFAULT]).map(expired).max().min(changed_at.max());
+        classes.iter().copied().map(expired).chain(earlier).max().unwrap_or(Timestamp::MIN)
     }
 
     /// Returns a warning for each class whose budget may have deleted records of `tenants` within `range`.

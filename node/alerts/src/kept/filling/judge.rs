@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_logql::StreamMatcher;
 use logmesh_protocol::query::{Claim, Completeness};
 use logmesh_protocol::record::put_metadata;
 use logmesh_protocol::segment::Class;
@@ -39,11 +40,12 @@ impl Judge {
     pub(super) async fn new(keeper: &Keeper, figure: &Figure) -> Option<Self> {
         let (class, group, now) = (keeper.class()?, figure.group.compiled().await.ok()?, Clock::timestamp());
         let read = group.rules[figure.index].quoted(&figure.group.stored.tenant, now, None)?;
-        let retentions = retentions(keeper, &read);
+        let (retentions, expired_before) = retentions(keeper, &read);
+        let shortest = retentions.iter().min().copied().unwrap_or(Duration::MAX);
         let longest = retentions.iter().max().copied().unwrap_or_default().min(class.wanted.life());
         Some(Self {
             oldest: figure.number(now.saturating_sub(longest).max(class.kept_from.start())) + 1,
-            whole_from: retentions.iter().min().map_or(Timestamp::MIN, |shortest| now.saturating_sub(*shortest)),
+            whole_from: now.saturating_sub(shortest).max(expired_before),
             knows_without: keeper.store.format() >= DiskFormat::Seven,
             masks: keeper.deleted.borrow().masks.clone(),
             figure: figure.clone(),
@@ -147,14 +149,13 @@ impl Judge {
     }
 }
 
-/// Returns the retention of each class that these records may have.
-fn retentions(keeper: &Keeper, read: &Quoted) -> Vec<Duration> {
+/// Returns the retention of each class that these records may have, and the time before which some have expired under other terms.
+fn retentions(keeper: &Keeper, read: &Quoted) -> (Vec<Duration>, Timestamp) {
     let (retention, mut classes) = (keeper.policies.retention(), Vec::new());
     for labels in &read.streams {
-        let value_of = |name: &str| labels.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
         let (mut otherwise, mut is_decided) = (Class::DEFAULT, false);
         for assignment in retention.assignments.get(&read.tenant).into_iter().flatten() {
-            match assignment.selector.as_ref().map(|selector| selector.decide(value_of)) {
+            match assignment.selector.as_ref().map(|selector| decide(selector, labels)) {
                 None => otherwise = assignment.class,
                 Some(Some(false)) => {}
                 Some(matches) => {
@@ -165,8 +166,15 @@ fn retentions(keeper: &Keeper, read: &Quoted) -> Vec<Duration> {
         }
         classes.extend((!is_decided).then_some(otherwise));
     }
+    let may_match = |selector: &StreamMatcher| read.streams.iter().any(|it| decide(selector, it) != Some(false));
+    let expired_before = retention.whole_from(&read.tenant, &classes, may_match);
     let classifier = retention.classifier(&read.tenant, keeper.queries.coordinator.settings.current().retention);
-    classes.into_iter().map(|class| classifier.terms(class).retention).collect()
+    (classes.into_iter().map(|class| classifier.terms(class).retention).collect(), expired_before)
+}
+
+/// Returns `None` if the answer depends on other labels.
+fn decide(selector: &StreamMatcher, labels: &[(String, String)]) -> Option<bool> {
+    selector.decide(|name| labels.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str()))
 }
 
 /// The intervals after which a new sample is compared with the logs again, for lines that have come late.
