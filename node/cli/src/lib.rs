@@ -345,8 +345,9 @@ Start with:
   echo 'hello world' | logmesh push            # in another terminal
   logmesh query hello
 
-These need no running node: run, alerts check, backup verify, backup list, backup prune, keygen, config,
-completions. Neither do import of a file, generate without --to, and rules test with --drop or --redact.
+These need no running node: run, alerts check, backup verify, backup list, backup prune, keygen,
+config, completions. Neither do import of a file, generate without --to, and rules test with --drop,
+--sample or --redact.
 The others connect to the node at http://127.0.0.1:3100. Set LOGMESH_URL to use another one.
 
 Exit codes:

@@ -7,13 +7,13 @@ mod process;
 mod rights;
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use logmesh_base::time::Timestamp;
+use logmesh_ingest::text::read_file;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
@@ -165,7 +165,7 @@ impl Journal {
         if self.root_argument().is_some() {
             return vec!["--merge".to_owned()];
         }
-        let text = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+        let text = read_file(Path::new("/etc/machine-id")).unwrap_or_default();
         let id = Some(text.trim()).filter(|id| id.len() == MACHINE_ID_DIGITS);
         id.map_or_else(Vec::new, |id| vec!["--merge".to_owned(), format!("_MACHINE_ID={id}")])
     }

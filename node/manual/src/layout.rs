@@ -33,7 +33,7 @@ impl Frame<'_> {
         self.document(sections.first().map_or("", |section| &section.heading), body, &outline)
     }
 
-    pub(crate) fn results(&self, hits: &[Hit]) -> String {
+    pub(crate) fn results(&self, title: &str, hits: &[Hit]) -> String {
         let item = |Hit { entry, excerpt }: &Hit| {
             let word = |&(word, is_found): &(&str, bool)| match is_found {
                 true => format!("<mark>{}</mark> ", escape(word)),
@@ -54,8 +54,7 @@ impl Frame<'_> {
             ),
             _ => format!("<ol class=\"hits\">{}</ol>", hits.iter().map(item).collect::<String>()),
         };
-        let title = format!("Results for “{}”", self.question);
-        self.document(&title, &format!("<h1>{}</h1>{list}", escape(&title)), "")
+        self.document(title, &format!("<h1>{}</h1>{list}", escape(title)), "")
     }
 
     fn document(&self, title: &str, body: &str, outline: &str) -> String {

@@ -15,26 +15,46 @@ use self::layout::Frame;
 pub enum Content {
     /// A whole document of HTML. It refers to the files of the page by their plain names, such as `assets/manual.css`.
     Page(String),
+    /// Such a document for an address without a page. It suggests others.
+    Missing(String),
+    /// The relative link to the page with the same name.
+    Moved(String),
     /// A picture with its media type.
     Picture(&'static str, &'static [u8]),
 }
 
 /// Returns the content at an address such as `guides/backup`. The index has the empty one.
-pub fn content(address: &str) -> Option<Content> {
-    let file = File::at(address)?;
+pub fn content(address: &str) -> Content {
+    let frame = Frame { address, question: "" };
+    let Some(file) = File::at(address) else { return missing(frame) };
     if let Some(kind) = file.picture_type() {
-        return Some(Content::Picture(kind, file.bytes));
+        return Content::Picture(kind, file.bytes);
     }
     let text = file.markdown();
-    let (sections, frame) = (markdown::sections(&text), Frame { address, question: "" });
     let body = markdown::to_html(&text, |target| Some(frame.link(&file.resolve(target)?)));
-    Some(Content::Page(frame.page(&sections, &body)))
+    Content::Page(frame.page(&markdown::sections(&text), &body))
 }
 
-/// Returns a page with the sections that best answer a question. Links work from `address`.
-pub fn search(address: &str, question: &str) -> String {
-    let question = &question[..question.floor_char_boundary(QUESTION_BYTES_MAX)];
-    Frame { address, question }.results(&search::find(question))
+/// Returns a page with the sections that best answer a question. Its links work from the index.
+pub fn search(question: &str) -> Content {
+    let question = &readable(question);
+    let title = format!("Results for “{question}”");
+    Content::Page(Frame { address: "", question }.results(&title, &search::find(question)))
+}
+
+/// The address may be from another release, or the path of a page in the repository.
+fn missing(frame: Frame<'_>) -> Content {
+    let last = frame.address.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
+    let name = last.trim_end_matches(".md");
+    if let Some(moved) = File::all().map(|file| file.address()).find(|other| other.rsplit('/').next() == Some(name)) {
+        return Content::Moved(frame.link(&moved));
+    }
+    let question = &readable(name);
+    Content::Missing(Frame { question, ..frame }.results("This page does not exist", &search::find(question)))
+}
+
+fn readable(question: &str) -> String {
+    question[..question.floor_char_boundary(QUESTION_BYTES_MAX)].replace(char::is_control, " ")
 }
 
 /// Maximum length of a question. The rest is ignored.
@@ -46,7 +66,7 @@ mod tests {
 
     fn page(address: &str) -> String {
         match content(address) {
-            Some(Content::Page(html)) => html,
+            Content::Page(html) => html,
             other => panic!("{address}: {other:?}"),
         }
     }
@@ -56,18 +76,19 @@ mod tests {
         assert!(page("").contains(r#"href="./guides/backup""#));
         assert!(page("guides/backup").contains(r#"href="../guides/backup" aria-current="page""#));
         assert!(page("files/deploy/logmesh.toml").contains("[mesh]"));
-        assert!(matches!(content("files/deploy/pictures/page.webp"), Some(Content::Picture("image/webp", _))));
-        for missing in
-            ["guides", "guides/backup/", "../Cargo.toml", "files/Cargo.toml", "files/deploy/manual/README.md"]
-        {
-            assert!(content(missing).is_none(), "{missing}");
+        assert!(matches!(content("files/deploy/pictures/page.webp"), Content::Picture("image/webp", _)));
+        for missing in ["guides", "../Cargo.toml", "files/Cargo.toml"] {
+            assert!(matches!(content(missing), Content::Missing(_)), "{missing}");
+        }
+        for (other, link) in [("backup.md", "./guides/backup"), ("guides/backup/", "../../guides/backup")] {
+            assert!(matches!(content(other), Content::Moved(it) if it == link), "{other}");
         }
     }
 
     #[test]
     fn a_question_stays_text() {
-        let html = search("", &format!("\"><script>backup {}", "é".repeat(100_000)));
+        let Content::Page(html) = search(&format!("\"><script>backup\0{}", "é".repeat(100_000))) else { panic!() };
         assert!(html.contains("&quot;&gt;&lt;script&gt;backup") && !html.contains("<script>backup"), "{html}");
-        assert!(html.len() < 100_000);
+        assert!(html.len() < 100_000 && !html.contains('\0'));
     }
 }

@@ -28,7 +28,7 @@ pub(crate) struct Hit {
 
 /// Returns the best sections first.
 pub(crate) fn find(question: &str) -> Vec<Hit> {
-    let (index, wanted) = (&*INDEX, BTreeSet::from_iter(stems(question)));
+    let (index, wanted) = (&*INDEX, BTreeSet::from_iter(stems(question).map(|stem| INDEX.corrected(stem))));
     let mut scores = vec![(0.0, 0); index.entries.len()];
     for counts in wanted.iter().filter_map(|stem| index.counts.get(stem)) {
         let rarity = (index.entries.len() as f64 / counts.len() as f64).ln_1p();
@@ -66,6 +66,17 @@ impl Index {
             }
         }
         index
+    }
+
+    /// Replaces an unknown stem by the most frequent one that differs in one letter.
+    fn corrected(&self, stem: String) -> String {
+        if stem.len() < CORRECTED_BYTES_MIN || self.counts.contains_key(&stem) {
+            return stem;
+        }
+        let is_near = |known: &str| known.len().abs_diff(stem.len()) <= 1 && strsim::osa_distance(known, &stem) == 1;
+        let best =
+            self.counts.iter().filter(|(known, _)| is_near(known)).max_by_key(|(known, all)| (all.len(), *known));
+        best.map_or_else(|| stem.clone(), |(known, _)| known.clone())
     }
 
     /// `purpose` is the page's row in the index.
@@ -148,6 +159,8 @@ const WEIGHTS: [(&str, f64); 4] = [("start/", 1.3), ("guides/", 1.3), ("evidence
 const FILLERS: &str =
     "a an and are can do does for from how i in is it me my of on or the to we what when which why with";
 const ENDINGS: [&str; 12] = ["ions", "ings", "ion", "ing", "ies", "ied", "ure", "es", "ed", "s", "e", "y"];
+/// Shorter stems have too many neighbours.
+const CORRECTED_BYTES_MIN: usize = 5;
 const STEM_BYTES_MIN: usize = 3;
 
 #[cfg(test)]
@@ -172,6 +185,10 @@ mod tests {
             ("alerts to slack", "guides/receivers"),
             ("disk full", "guides/troubleshooting"),
             ("restore a backup", "guides/restoring"),
+            ("getting started", "start/first-steps"),
+            ("uninstall", "start/installing"),
+            ("nginx logs", "guides/collecting"),
+            ("retension", "guides/retention"),
             ("helm", "start/kubernetes"),
             ("scrub_period", "files/deploy/logmesh.toml"),
         ] {

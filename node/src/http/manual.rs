@@ -21,22 +21,12 @@ pub(super) async fn redirect(RawQuery(query): RawQuery) -> Redirect {
 
 /// `/manual/`, which searches if it has the parameter `q`.
 pub(super) async fn index(RawQuery(query): RawQuery) -> Result<Response, Refused> {
-    match question(query) {
-        Some(question) => respond(move || (StatusCode::OK, Content::Page(manual::search("", &question)))).await,
-        None => file(Path(String::new())).await,
-    }
+    respond(|| question(query).map_or_else(|| manual::content(""), |question| manual::search(&question))).await
 }
 
-/// `/manual/{*address}`. The link to a missing page may be from another release, so the answer searches for its words.
+/// `/manual/{*address}`
 pub(super) async fn file(Path(address): Path<String>) -> Result<Response, Refused> {
-    respond(move || match manual::content(&address) {
-        Some(content) => (StatusCode::OK, content),
-        None => {
-            let name = address.trim_end_matches('/').trim_end_matches(".md").rsplit('/').next().unwrap_or_default();
-            (StatusCode::NOT_FOUND, Content::Page(manual::search(&address, name)))
-        }
-    })
-    .await
+    respond(move || manual::content(&address)).await
 }
 
 fn question(query: Option<String>) -> Option<String> {
@@ -44,25 +34,26 @@ fn question(query: Option<String>) -> Option<String> {
     Some(value.trim().to_owned()).filter(|question| !question.is_empty())
 }
 
-async fn respond(make: impl FnOnce() -> (StatusCode, Content) + Send + 'static) -> Result<Response, Refused> {
+async fn respond(make: impl FnOnce() -> Content + Send + 'static) -> Result<Response, Refused> {
     let turn = TURNS.acquire().await.expect("the semaphore is never closed");
     let answer = spawn_blocking(move || {
-        let (_turn, (status, content)) = (turn, make());
-        let headers = [
-            (CONTENT_SECURITY_POLICY, POLICY),
-            (REFERRER_POLICY, "no-referrer"),
-            (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-            (CACHE_CONTROL, "no-cache"),
-        ];
-        match content {
-            Content::Page(html) => {
-                (status, headers, [(CONTENT_TYPE, "text/html; charset=utf-8")], page::with_assets(&html))
-                    .into_response()
-            }
-            Content::Picture(kind, bytes) => (status, headers, [(CONTENT_TYPE, kind)], bytes).into_response(),
+        let html = |html: &str| ([(CONTENT_TYPE, "text/html; charset=utf-8")], page::with_assets(html));
+        let _turn = turn;
+        match make() {
+            Content::Page(page) => html(&page).into_response(),
+            Content::Missing(page) => (StatusCode::NOT_FOUND, html(&page)).into_response(),
+            Content::Moved(link) => Redirect::to(&link).into_response(),
+            Content::Picture(kind, bytes) => ([(CONTENT_TYPE, kind)], bytes).into_response(),
         }
     });
-    answer.await.map_err(|_| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "this page of the manual cannot be shown"))
+    let failed = |_| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "this page of the manual cannot be shown");
+    let headers = [
+        (CONTENT_SECURITY_POLICY, POLICY),
+        (REFERRER_POLICY, "no-referrer"),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (CACHE_CONTROL, "no-cache"),
+    ];
+    Ok((headers, answer.await.map_err(failed)?).into_response())
 }
 
 /// The routes need no token, so they get at most one thread. Further requests wait.

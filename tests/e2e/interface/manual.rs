@@ -42,7 +42,7 @@ fn every_link_into_the_manual_and_within_it_works() {
 fn a_search_and_an_outdated_link_lead_to_the_page() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
-    for (path, status) in [("/manual?q=backup", 200), ("/manual/?q=backups%3Cb%3E", 200), ("/manual/backup.md", 404)] {
+    for (path, status) in [("/manual?q=backup", 200), ("/manual/?q=backups%3Cb%3E", 200), ("/manual/a-backup", 404)] {
         let reply = mesh.client(0).get(path).unwrap();
         let html = String::from_utf8(reply.body).unwrap();
         let hits = html.split_once(r#"class="hits""#).and_then(|(_, rest)| rest.split("</ol>").next());

@@ -144,6 +144,12 @@ fn a_year_is_readable_and_only_problems_are_marked() {
 }
 
 #[test]
+fn the_manual_is_reached_and_searched() {
+    let _turn = Weight::Alone.turn();
+    run_script("manual", &mut Mesh::start(1, &[]));
+}
+
+#[test]
 fn a_conversation_is_shown_as_one() {
     let _turn = Weight::Alone.turn();
     run_script("conversations", &mut Mesh::start(1, &[]));
