@@ -291,10 +291,10 @@ scrub     oldest check unknown until a first pass over all data has ended
     fn problems_are_listed_and_their_absence_too() {
         assert_eq!(show_problems(&[], "", Paint::plain()), "\nno problems\n");
         let problems =
-            [(Topic::Tokens, "a"), (Topic::Tokens, "b"), (Topic::Archive, "c")].map(|(it, text)| (it, text.into()));
+            [(Topic::Tokens, "a"), (Topic::Tokens, "b"), (Topic::Retention, "c")].map(|(it, text)| (it, text.into()));
         assert_eq!(
             show_problems(&problems, "http://user:secret@n", Paint::plain()),
-            "\nproblems\n- a\n- b\n  see http://n/manual/guides/tokens\n- c\n  see http://n/manual/guides/archive\n"
+            "\nproblems\n- a\n- b\n  see http://n/manual/guides/tokens\n- c\n  see http://n/manual/guides/retention\n"
         );
     }
 
