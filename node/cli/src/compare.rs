@@ -63,7 +63,7 @@ pub(super) struct Compare {
     /// Print only differences with a higher score (population stability index). Above 0.25, a difference is large
     #[arg(long, value_name = "SCORE", default_value_t = THRESHOLD)]
     threshold: f64,
-    /// Print nothing and exit with code 4 if the answer would be incomplete, for example because a node is down
+    /// Print nothing and exit with code 4 if the answer would be incomplete, for example because a node is away
     #[arg(long)]
     strict: bool,
     /// Print the whole response of the node as JSON

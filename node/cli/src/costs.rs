@@ -30,7 +30,7 @@ pub(super) struct Costs {
     /// Maximum number of patterns to print. With 0, no line is read
     #[arg(long, default_value_t = 10, value_name = "NUMBER")]
     patterns: u32,
-    /// Print nothing and exit with code 4 if the answer would be incomplete, for example because a node is down
+    /// Print nothing and exit with code 4 if the answer would be incomplete, for example because a node is away
     #[arg(long)]
     strict: bool,
     /// Print the answer of the node as JSON. It has the selector and the filter of each row

@@ -171,4 +171,4 @@ Examples:
   # for a spreadsheet
   logmesh export 'card declined' --since 1d --format csv --out declined
 
-The exit code is 4 if records may be missing, for example because a node is down. Run the command again later.";
+The exit code is 4 if records may be missing, for example because a node is away. Run the command again later.";

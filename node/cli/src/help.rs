@@ -7,13 +7,16 @@ use logmesh_api::manual::PATH;
 pub(super) fn complete(mut root: Command) -> Command {
     let styles = root.get_styles().clone();
     let (header, mut lists) = (styles.get_header(), String::new());
-    for (title, commands) in GROUPS {
+    for (at, (title, commands)) in GROUPS.into_iter().enumerate() {
         let listed = commands.iter().filter_map(|(name, _)| {
             let about = root.find_subcommand(name)?.get_about()?.clone();
             Some(Command::new(name).about(about))
         });
-        // clap has no groups of commands, but it can list each as a whole.
-        let group = Command::new("").subcommands(listed).disable_help_subcommand(true).help_template("{subcommands}");
+        // clap has no groups of commands, but it can list each as a whole. The last also gets the command `help`.
+        let group = Command::new("")
+            .subcommands(listed)
+            .disable_help_subcommand(at + 1 < GROUPS.len())
+            .help_template("{subcommands}");
         let list = group.max_term_width(WIDTH_MAX).render_help();
         lists += &format!("{header}{title}:{header:#}\n{}\n", list.ansi());
     }

@@ -59,7 +59,7 @@ pub(super) struct Query {
     /// For metric queries: print only the results at one time, --to. The range in the query says how far back it counts
     #[arg(long, conflicts_with_all = ["since", "from", "step", "follow"])]
     instant: bool,
-    /// Print nothing and exit with code 4 if the answer would be incomplete, for example because a node is down.
+    /// Print nothing and exit with code 4 if the answer would be incomplete, for example because a node is away.
     /// With --strict=forwarders, also if a forwarder is late or silent. The command then waits until all forwarders have
     /// reported for the end of the time range.
     #[arg(long, value_enum, value_name = "forwarders", hide_possible_values = true)]

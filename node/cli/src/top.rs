@@ -40,7 +40,7 @@ pub(super) struct Top {
     /// Maximum number of values to print
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
-    /// Print nothing and exit with code 4 if the answer would be incomplete, for example because a node is down
+    /// Print nothing and exit with code 4 if the answer would be incomplete, for example because a node is away
     #[arg(long)]
     strict: bool,
     /// Print the number of lines, the number of values and the list as a JSON object

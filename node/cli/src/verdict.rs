@@ -16,7 +16,7 @@ use super::{Exit, Failure};
 /// The flags that say whom to ask, and how to print the answer.
 #[derive(Debug, Args)]
 pub(super) struct Asking {
-    /// Print nothing and exit with code 4 if the answer would be incomplete, for example because a node is down
+    /// Print nothing and exit with code 4 if the answer would be incomplete, for example because a node is away
     #[arg(long)]
     strict: bool,
     /// Print the whole response of the node as JSON

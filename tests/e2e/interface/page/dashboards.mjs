@@ -214,7 +214,7 @@ async function overview(page, { access, application }) {
   await shows(tile(page, "Lines by status").locator(".legend li").first(), [
     `200${written(having(access, 200).length)}`,
   ]);
-  assert.equal(await page.getByText("Duration").count(), 0, "this access log has no durations");
+  assert.equal(await page.locator("main").getByText("Duration").count(), 0, "this access log has no durations");
   await page.goBack();
   await page.getByRole("link", { name: "app-1" }).click();
   const errors = application.filter(

@@ -14,7 +14,7 @@ await push(
 );
 
 await run(async (/** @type {(url: string) => Promise<import("playwright-core").Page>} */ open) => {
-  const params = new URLSearchParams({ query: '{app="shop"}', since: "24h", tab: "chart", by: "status", show: "time" });
+  const params = new URLSearchParams({ query: '{app="shop"}', since: "24h", view: "chart", by: "status", show: "time" });
   const page = await open(`${nodes[0]}/?${params}`);
   const dialog = page.getByRole("dialog");
   await page.getByRole("button", { name: "Keep this chart" }).click();
