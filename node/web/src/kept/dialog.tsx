@@ -5,12 +5,13 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { type Rule, saveGroup, textOf } from "../alerts/api";
 import { cut, lengths, Problem, Select, usePolled, withoutPosition } from "../alerts/parts";
+import { post } from "../costs/api";
 import { Field, Form } from "../dashboards/form";
 import { Dialog } from "../dialog";
 import { length } from "../format";
 import type { Labels } from "../lines";
 import { writeWindow } from "../measure";
-import { change, getJson } from "../node";
+import { getJson } from "../node";
 import type * as api from "../openapi";
 import { may, mayTry } from "../session";
 import { hasStatus } from "../send";
@@ -82,7 +83,7 @@ function Keeping({ query: first, isTyped }: Draft): VNode {
     const group = name.trim();
     const record = group.replace(/[^\w:]+/g, "_").replace(/^\d/, "_$&");
     const rules = [{ record, expr: query, labels: { logmesh_keep: "true" } }];
-    if (known === "" && (await readKeep()) === "") await change("POST", "retention", { class: CLASS, keep });
+    if (known === "" && (await readKeep()) === "") await post("retention", { class: CLASS, keep });
     const text = textOf({ name: group, interval: writeWindow(interval), rules });
     await saveGroup(NAMESPACE, text, [Date.now() - HOUR, Date.now()], false).catch(error => {
       throw new Error(hasStatus(error, 412) ? "a kept chart has this name; choose another" : withoutPosition(error));
