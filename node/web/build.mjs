@@ -6,14 +6,14 @@ import { build } from "esbuild";
 const read = path => readFile(new URL(path, import.meta.url), "utf8");
 
 /** Bundles one entry point. Node.js is not needed to build the node, because the results are committed. */
-async function bundle(entry, format = "esm") {
+async function bundle(entry) {
   const result = await build({
     absWorkingDir: new URL(".", import.meta.url).pathname,
     entryPoints: [entry],
     bundle: true,
     minify: true,
     write: false,
-    format,
+    format: "esm",
     target: ["chrome109", "firefox115", "safari16.4"],
     jsx: "automatic",
     jsxImportSource: "preact",
@@ -40,8 +40,7 @@ async function licences() {
 const files = {
   "built/page.js": await bundle("src/main.tsx"),
   "built/page.css": await bundle("src/page.css"),
-  "built/manual.js": await bundle("src/manual/main.ts", "iife"),
-  "built/manual.css": await bundle("src/manual/manual.css"),
+  "built/manual.css": await bundle("src/manual.css"),
   "built/licences.txt": await licences(),
 };
 

@@ -56,9 +56,9 @@ def plot(rows: list[Row]) -> str:
     rows = [row for row in rows if "," not in row.kind]
     kinds, names = list(dict.fromkeys(row.kind for row in rows)), list(dict.fromkeys(row.name for row in rows))
     bottom, width = TOP + ROW_HEIGHT * len(names), MIDDLE + DECADE + 30
+    font = 'font-family="sans-serif" font-size="13" fill="#1f2328"'
     parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{bottom + 32}" font-family="sans-serif"'
-        ' font-size="13" fill="#1f2328">',
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{bottom + 32}" {font}>',
         f'<rect width="{width}" height="{bottom + 32}" fill="#fff"/>',
         '<text x="16" y="24" font-weight="bold">Time of Logmesh ÷ time of VictoriaLogs; left is faster</text>',
     ]

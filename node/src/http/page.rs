@@ -133,16 +133,16 @@ pub(super) const ASSETS: &str = "/assets/";
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; font-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// The files of the page. Each refers only to files before it. `make web` builds the last five.
+/// The files of the page. Each refers only to files before it. `make web` builds the last four.
 const FILES: &[(&str, &[u8])] = &[
     ("icon.svg", include_bytes!("../../web/icon.svg")),
     ("inter-400.woff2", include_bytes!("../../web/fonts/inter-400.woff2")),
     ("inter-500.woff2", include_bytes!("../../web/fonts/inter-500.woff2")),
     ("jetbrains-mono-400.woff2", include_bytes!("../../web/fonts/jetbrains-mono-400.woff2")),
     ("jetbrains-mono-500.woff2", include_bytes!("../../web/fonts/jetbrains-mono-500.woff2")),
+    ("manual.js", include_bytes!("../../web/manual.js")),
     ("licences.txt", include_bytes!("../../web/built/licences.txt")),
     ("manual.css", include_bytes!("../../web/built/manual.css")),
-    ("manual.js", include_bytes!("../../web/built/manual.js")),
     ("page.css", include_bytes!("../../web/built/page.css")),
     ("page.js", include_bytes!("../../web/built/page.js")),
 ];

@@ -45,7 +45,6 @@ import {
 import { hasStatus } from "./send";
 import { resume, session } from "./session";
 import { SignIn } from "./signin";
-import { dark, preferredTheme, THEME } from "./theme";
 import { Toast } from "./toast";
 import { Toolbar, Unseen } from "./toolbar";
 import { Translation } from "./translation";
@@ -194,8 +193,17 @@ const Page = (): VNode => (
   </>
 );
 
+const THEME = "logmesh.theme";
+const dark = matchMedia("(prefers-color-scheme: dark)");
+
 function chooseTheme(): void {
-  theme.value = preferredTheme();
+  let chosen: string | null = null;
+  try {
+    chosen = localStorage.getItem(THEME);
+  } catch {
+    // Without storage, the page follows the system.
+  }
+  theme.value = chosen === "dark" || chosen === "light" ? chosen : dark.matches ? "dark" : "light";
 }
 
 /** Changes the theme. The choice is forgotten when it is that of the system again. */

@@ -7,7 +7,6 @@ export interface Answers {
     warnings?: string[] };
   "GET alerts/delivery": Delivery;
   "POST alerts/delivery": Recipients[];
-  "GET samples": { step: number; points: { time: number; state: string }[]; result: unknown[]; filling: boolean; keep: string | null };
   "GET alerts/history": AlertHistory;
   "GET alerts/receivers": ListedReceiver[];
   "POST alerts/receivers": ListedReceiver;
@@ -87,6 +86,7 @@ export interface Answers {
     warnings?: string[] };
   "POST mcp": Record<string, unknown>;
   "GET members": Member[];
+  "POST objects/batch": BatchProgress;
   "POST objects/compare": ObjectComparison;
   "GET objects/owners": SharedObject[];
   "GET openapi.json": Record<string, unknown>;
@@ -110,6 +110,9 @@ export interface Answers {
   "POST retention/assignments": Retention;
   "GET routes": Route[];
   "GET rules": ListedRule[];
+  "GET samples": { doubts?: Record<string, unknown>[]; filling: boolean; forwarders?: string; keep: string | null;
+    late_forwarders?: Record<string, unknown>[]; missing?: Record<string, unknown>[]; points: KeptPoint[];
+    result: unknown[]; step: number; warnings?: string[] };
   "GET search": { bytes?: number | null; complete: boolean; counted_from?: string | null; data: QueryResult;
     done: boolean; doubts?: Record<string, unknown>[]; forwarders?: string; interim?: boolean | null;
     late_forwarders?: Record<string, unknown>[]; missing?: Record<string, unknown>[]; progress: number;
@@ -143,6 +146,7 @@ export type Balance = { has_released: boolean; is_stuck: boolean; moving_bytes: 
 export type Baseline = { author: string; each: string | null; end: string | null; examined: number; fields: number;
     file: string | null; groups: number; id: string; lines: number; name: string; query: string | null; saved: string;
     selector: string | null; start: string | null; tenant: string; unit: string | null; units: number | null };
+export type BatchProgress = { done: number };
 export type Batches = string;
 export type Better = "higher" | "lower";
 export type Breakdown = { left_out: number; rows: Share[] };
@@ -231,6 +235,7 @@ export type IfEmpty = "wait" | "pass";
 export type Impact = { outcome: string; scope: string; tenants: TenantImpact[] };
 export type Job = { last_failure: JobFailure | null; name: string; restarts: number; state: string };
 export type JobFailure = { reason: string; seconds_ago: number };
+export type KeptPoint = { state: string; time: number };
 export type Leaving = { state: string };
 export type LevelCounts = { levels: Record<string, number[]>; step: number };
 export type LimitValue = { meaning: string; name: string; source: string; value: string };
@@ -351,14 +356,8 @@ export type Terms = { copies: number; digest: string; host: string; id: string; 
     tenants: string[] };
 export type Tolerance = { relative: number } | { absolute: number };
 export type Translation = { highlights: string[]; is_logql: boolean; notes: string[]; query: string };
-export type Trial = {
-  answer: string | null;
-  delivered: boolean;
-  kind: string;
-  name: string;
-  result: string;
-  unconfirmed: boolean;
-};
+export type Trial = { answer: string | null; delivered: boolean; kind: string; name: string; result: string;
+    unconfirmed: boolean };
 export type Unit = "none" | "seconds" | "bytes";
 export type Unmatched = { name: string; nearest: string | null; parameter: Parameter; summary: string };
 export type Untouched = { found: boolean; message: string; place: string; versions: string[] };
