@@ -169,7 +169,8 @@ mod tests {
 
     #[test]
     fn the_page_is_small() {
-        let sent: usize = PAGE.assets.values().map(|file| file.gzip.as_ref().unwrap_or(&file.plain).len()).sum();
+        let loaded = PAGE.assets.iter().filter(|(name, _)| !name.starts_with("manual-"));
+        let sent: usize = loaded.map(|(_, file)| file.gzip.as_ref().unwrap_or(&file.plain).len()).sum();
         assert!(sent < 280_000, "the page has {sent} compressed bytes");
     }
 }
