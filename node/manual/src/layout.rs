@@ -4,7 +4,7 @@ use crate::files::File;
 use crate::markdown::{Section, sections};
 use crate::search::Hit;
 
-/// What a request adds to the layout.
+/// The parts of the layout that depend on the request.
 pub(crate) struct Frame<'a> {
     /// The address from which links must work. It may be any text.
     pub(crate) address: &'a str,

@@ -1,7 +1,7 @@
 //! Recognises the words of access logs that patterns treat differently: the status stays, and the browser and the referer
 //! are one variable each. It looks only at the text around a word, so headers and wrappers do not matter.
 
-/// What the earlier words of a line have shown.
+/// The state after the earlier words of a line.
 #[derive(Default)]
 pub(super) struct Access {
     has_method: bool,
