@@ -32,13 +32,14 @@ impl QueryService {
         near.max(far)
     }
 
-    /// Returns whether entries after `end` may be stored so far ahead that [`Self::last_time_of_text`] can have missed their text.
+    /// Returns whether entries after `end` may be stored so far ahead that [`Self::last_time_of_text`] can have missed their text
+    /// at the time `now`. An incomplete search cannot rule that out.
     pub async fn may_be_far_ahead(&self, scope: &Scope, end: Timestamp, now: Timestamp) -> bool {
         let last = end.max(now.saturating_add(NEAR_MAX));
         let range = TimeRange { start: last.saturating_add(Duration::from_nanos(1)), end: now.saturating_add(FAR_MAX) };
         let mut newest = last;
         let search = timeout(SEARCH_MAX, self.raise_to_newest(scope, &[], range, &mut newest));
-        range.start < range.end && (!matches!(search.await, Ok(Ok(_))) || newest > last)
+        range.start < range.end && (!matches!(search.await, Ok(Ok(true))) || newest > last)
     }
 
     /// Raises `time` to that of the newest entry which passes `stages`. Returns whether the search was complete.

@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use logmesh_analysis::compare::{LineSet, SetSize};
 use logmesh_gossip::{Gossip, Secret};
 use logmesh_logql::{Budget, Direction, QueryParams, QueryResult, parse};
 use logmesh_net::{Identity, Incoming, Net};
 use logmesh_protocol::id::{Boot, JournalId, NodeId};
 use logmesh_protocol::mesh_settings::MeshSettings;
-use logmesh_protocol::query::Reason;
+use logmesh_protocol::query::{Completeness, Reason};
 use logmesh_protocol::record::{ChunkWriter, Labels};
 use logmesh_protocol::replica::{Announcement, Input, Peer, Recovered, RecoveredSegment, Replica};
 use logmesh_protocol::segment::{SegmentId, Window};
@@ -51,6 +52,29 @@ async fn answers_name_a_node_that_is_away() {
     assert_eq!(node.check(ERRORS, &params).await, ("error 90".to_owned(), missing));
     assert_eq!(node.check(COUNT, &QueryParams::instant(at(LINES))).await, ("10".to_owned(), missing));
     assert_eq!(node.counted(), (2, 2));
+}
+
+#[tokio::test]
+async fn an_incomplete_recount_keeps_the_size_and_warns() {
+    let node = Node::start(&[]).await;
+    let set = LineSet { query: ERRORS.to_owned(), range: TimeRange { start: at(0), end: at(LINES) } };
+    let recount = async || {
+        let (mut size, mut said) = (SetSize { lines: 20, examined: 5 }, Completeness::default());
+        node.service.recount(&scope(), &set, &mut size, &mut said).await.unwrap();
+        (size.lines, said.warnings().concat())
+    };
+    assert_eq!(recount().await, (10, String::new()));
+    node.see(NodeId::from_bytes([9; 32]), false);
+    let (lines, warning) = recount().await;
+    assert!(lines == 20 && warning.contains("may count lines twice") && warning.contains("is away"), "{warning}");
+}
+
+#[tokio::test]
+async fn an_incomplete_search_does_not_rule_out_entries_far_ahead() {
+    let node = Node::start(&[]).await;
+    assert!(!node.service.may_be_far_ahead(&scope(), at(LINES), at(LINES)).await);
+    node.see(NodeId::from_bytes([9; 32]), false);
+    assert!(node.service.may_be_far_ahead(&scope(), at(LINES), at(LINES)).await);
 }
 
 #[tokio::test]

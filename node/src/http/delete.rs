@@ -4,6 +4,7 @@
 //! later. As in Loki, a request has the status `received` for 24 hours, and can be cancelled during this time. Afterwards,
 //! the nodes erase its records.
 
+mod ahead;
 pub(super) mod erasure;
 mod untouched;
 
@@ -153,6 +154,7 @@ async fn find(app: &App, tenant: String, id: DeletionId) -> Result<RequestStatus
 impl App {
     /// Returns the deletion that a request asks for, if the mesh can take it.
     async fn admit(&self, caller: &Caller, params: &Params) -> Result<Deletion, Refused> {
+        let began = Clock::timestamp();
         let (deletion, _) = read_deletion(self, caller, params).await?;
         if deletion.is_secret() {
             self.check_erasable().await?;
@@ -164,6 +166,9 @@ impl App {
         let admitted =
             self.mesh.ask(move |replica, _| replica.deletions().admit(&tenant)).await.ok_or_else(stopping)?;
         admitted.map_err(|full| Refused::new(StatusCode::TOO_MANY_REQUESTS, full.to_string()).retry_after(HOUR))?;
+        if let Some(text) = params.first("text") {
+            ahead::record(self, &deletion, text, began).await?;
+        }
         Ok(deletion)
     }
 

@@ -50,6 +50,7 @@ pub(super) fn all(table: &Arc<PolicyTable>, default: Duration) -> Vec<Object> {
             | Policy::Expiry
             | Policy::Shed
             | Policy::Deletions
+            | Policy::TextAhead
             | Policy::Archive
             | Policy::Owner
             | Policy::Unknown => Vec::new(),

@@ -52,6 +52,7 @@ kinds! {
     Expiry: "expired/", SETTING, Merged("times of expired hours"), Reported, Allowed, Never;
     Shed: placement::SHED_PREFIX, SETTING, Skipped, Reported, Allowed, Never;
     Deletions: "deletions/", SETTING, Skipped, Reported, Refused, Never;
+    TextAhead: "text-ahead/", SETTING, Merged("warnings about deleted texts"), Reported, Allowed, Never;
     Archive: archive::PREFIX, SETTING, Skipped, Reported, Allowed, Never;
     // A row of a later release.
     Unknown: "", SETTING, Merged("other policies"), Reported, Refused, Never;

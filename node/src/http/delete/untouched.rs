@@ -11,14 +11,13 @@ use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::replica::{RequestStage, RequestStatus};
 use logmesh_protocol::time::Timestamp;
-use logmesh_query::{Scope, Texts};
-use logmesh_runtime::clock::{Clock, rfc3339};
+use logmesh_query::Texts;
+use logmesh_runtime::clock::rfc3339;
 use logmesh_runtime::policies::kinds::Kind;
-use logmesh_runtime::recorder::EVENTS_TENANT;
 use logmesh_store::object::{Name, PREFIX};
 use tokio::time::timeout;
 
-use super::stopping;
+use super::{ahead, stopping};
 use crate::app::App;
 use crate::http::refusal::Refused;
 
@@ -52,12 +51,11 @@ pub(super) async fn places(app: &App, requests: &[RequestStatus]) -> Result<Vec<
 
 /// Returns a place if the deletion of a text may end before entries that a wrong clock has dated. All rows have one tenant.
 async fn far_ahead(app: &App, rows: &[&Deletion]) -> Option<Untouched> {
-    let first = rows.iter().filter(|row| Texts::is_of(row)).min_by_key(|row| row.end)?;
-    let mut scope = Scope::new(vec![first.tenant.clone()], None);
-    // The tenant's own queries must not make this one fail.
-    scope.charged = vec![EVENTS_TENANT.to_owned()];
-    let may_keep = app.queries.may_be_far_ahead(&scope, first.end, Clock::timestamp()).await;
-    may_keep.then(|| found(Place::OtherEntries, FAR_AHEAD.to_owned()))
+    let ids = Vec::from_iter(ahead::doubted(app, rows).await.iter().map(ToString::to_string));
+    if ids.is_empty() {
+        return ahead::is_doubted_now(app, rows).await.then(|| found(Place::OtherEntries, FAR_AHEAD.to_owned()));
+    }
+    Some(found(Place::OtherEntries, format!("{WERE_FAR_AHEAD} {}.", ids.join(", "))))
 }
 
 /// Returns a place if the mesh has had forwarders. They never learn of an erasure, because it would tell them the secret.
@@ -165,8 +163,11 @@ const SAVED: &str = "A query leaves its text in the audit trail, and in rules, v
 const KEPT: &str = "Kept charts lose the labels that came from the entries, but their numbers may still count them.";
 const UNCOVERED: &str = "A text stays in the entries of other tenants, in those that arrive and are dated after its request, and in \
                          other spellings or encodings, such as Base64 or a search for a part of it.";
-const FAR_AHEAD: &str = "Entries are dated more than a day ahead, or the search for such entries has failed. They may keep a text, \
+const FAR_AHEAD: &str = "Entries are dated more than a day ahead, or the search for such entries is incomplete. They may keep a text, \
                          above all in an escaped form. Delete it again when their time is less than a day ahead.";
+const WERE_FAR_AHEAD: &str = "When a text was deleted, entries were dated more than a day ahead, or the search for such entries \
+                              was incomplete. They may keep the text, above all in an escaped form. Delete it again when all \
+                              nodes answer and no entries are that far ahead. This concerns";
 const DIVIDED: &str = "A text that was deleted before the mesh wrote disk format 7 stays where colour codes or the escapes of \
                        rsyslog divide it. Delete it once more under that format.";
 const AUDITED: &str = "The audit trail keeps a text that is the name or address of a client, and what a node has recorded \

@@ -221,6 +221,26 @@ fn the_status_names_entries_so_far_ahead_that_they_may_keep_a_text() {
     delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
     let status = wait_status(&mesh.nodes[0], |status| is_erased(status) || status.contains("erased; see below"));
     assert!(!is_erased(&status) && status.contains("more than a day ahead"), "{status}");
+
+    restart_with_clock(&mut mesh.nodes[0], "+60h");
+    let has_ended = |status: &str| !status.contains("being erased");
+    let status = wait_status(&mesh.nodes[0], has_ended);
+    assert!(!is_erased(&status) && status.contains("were dated more than a day ahead"), "{status}");
+    delete(&mesh.nodes[0], "--text - --now --yes", "another text").unwrap();
+    assert!(!is_erased(&wait_status(&mesh.nodes[0], has_ended)));
+    delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
+    wait_status(&mesh.nodes[0], is_erased);
+}
+
+#[test]
+fn an_incomplete_search_for_entries_far_ahead_is_a_doubt_until_a_complete_one() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start(3, &[]);
+    mesh.nodes[2].kill9();
+    delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
+    wait_status(&mesh.nodes[1], |status| status.contains("When a text was deleted"));
+    mesh.nodes[2].restart();
+    wait_status(&mesh.nodes[1], is_erased);
 }
 
 /// Starts nodes that keep records for a day, and upload at once.

@@ -44,6 +44,12 @@ impl Texts {
         deletion.query.starts_with(PREFIX)
     }
 
+    /// Returns whether a deletion is that of exactly this text.
+    pub fn is_for(deletion: &Deletion, text: &str) -> bool {
+        let is_equal = |(salt, hashed): &(Salt, Hashed)| Hashed::of(salt, text, false) == *hashed;
+        Self::read(&deletion.query).is_some_and(|texts| texts.decoded.iter().chain(&texts.quoted).any(is_equal))
+    }
+
     /// Returns whether the deletion of a text with this query also finds it where colours or the escapes of rsyslog divide it.
     pub fn reads_layers(query: &str) -> bool {
         query.ends_with(LAYERED)
