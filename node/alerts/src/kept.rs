@@ -4,6 +4,7 @@
 //! Each figure is a duty of its own, which older releases decline. Its state only saves work: a turn compares the stored
 //! samples with the logs, and readers take one record for each time.
 
+mod census;
 mod chart;
 mod figure;
 mod filling;
@@ -20,8 +21,10 @@ use logmesh_query::{Deleted, QueryService};
 use logmesh_runtime::jobs::Outcome;
 use logmesh_runtime::policies::Policies;
 use logmesh_store::Store;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
+use self::census::Latest;
 pub use self::chart::{Chart, Combine, Wanted};
 pub use self::figure::Figure;
 use self::filling::Progress;
@@ -37,6 +40,7 @@ pub struct Keeper {
     /// The setting `alerts.late_max`.
     late_max: Duration,
     permits: Semaphore,
+    latest: Mutex<Latest>,
 }
 
 impl Keeper {
@@ -48,7 +52,15 @@ impl Keeper {
         deleted: watch::Receiver<Deleted>,
         late_max: Duration,
     ) -> Self {
-        Self { queries, policies, store, deleted, late_max, permits: Semaphore::new(QUERIES_MAX) }
+        Self {
+            queries,
+            policies,
+            store,
+            deleted,
+            late_max,
+            permits: Semaphore::new(QUERIES_MAX),
+            latest: Mutex::default(),
+        }
     }
 
     /// Keeps one duty for each figure, as long as the node runs.

@@ -120,7 +120,8 @@ impl Chart {
             // An erased text can take a value with it, or make the labels of two series equal.
             let read = sample.series.into_iter().filter_map(|(labels, text)| Some((labels, text.parse().ok()?)));
             let series: BTreeMap<Pairs, f64> = read.collect();
-            *self.complete[point].get_or_insert(0) += i64::from(sample.is_complete && series.len() == count);
+            *self.complete[point].get_or_insert(0) +=
+                i64::from(sample.is_complete && !sample.is_outdated && series.len() == count);
             series.into_iter().for_each(|(labels, value)| self.add(labels, point, value));
             if self.bytes > BYTES_MAX {
                 return Err(QueryError::Invalid("the chart has too many series; shorten the range".to_owned()));

@@ -1,8 +1,9 @@
 //! One turn of a figure: stores the newest sample, and continues a *pass* over the older ones.
 //!
 //! The first pass fills the figure from the logs that exist. Later ones make up for missed times, count late lines, and replace
-//! incomplete or erased samples. A complete sample is final after a few hours, because its logs may be gone.
+//! incomplete or erased samples. After a few hours, a complete sample is compared with the logs only if its hours have grown.
 
+mod arrivals;
 mod judge;
 
 use std::ops::Range;
@@ -18,6 +19,7 @@ use logmesh_runtime::recorder::ALERTS_TENANT;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
+use self::arrivals::Arrivals;
 use self::judge::Judge;
 use super::{Figure, Keeper};
 use crate::alert::Observed;
@@ -46,6 +48,7 @@ pub(super) struct Progress {
     halvings: u32,
     /// The end of the newest sample that could not be made, and why.
     failed: Option<(Timestamp, Failed)>,
+    arrivals: Arrivals,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -124,6 +127,7 @@ impl Filling<'_> {
         self.progress.pass.take()?;
         let pause = judge.settling().max(self.progress.spent * REST_FACTOR);
         self.progress.review_at.get_or_insert(judge.now.saturating_add(pause));
+        self.progress.arrivals.finish(judge.now.saturating_add(pause));
         self.progress.is_filled = true;
         Some(())
     }
@@ -133,7 +137,16 @@ impl Filling<'_> {
         let (progress, judge, basis) = (&mut *self.progress, &self.judge, self.judge.basis());
         // A later number comes from a clock that was ahead.
         if progress.basis != basis || progress.newest > Some(newest + 1) {
-            *progress = Progress { basis, first: newest, pass: Some(oldest), ..Progress::default() };
+            let arrivals = std::mem::take(&mut progress.arrivals);
+            *progress = Progress { basis, first: newest, pass: Some(oldest), arrivals, ..Progress::default() };
+        }
+        if let Some(hour) = judge.census.as_ref().and_then(|census| progress.arrivals.note(census, judge.ignored)) {
+            progress.pass_from(judge.figure.number(hour.start()));
+        }
+        if progress.pass.is_none()
+            && let Some(hour) = progress.arrivals.begin(judge.now)
+        {
+            (progress.pass, progress.spent) = (Some(judge.figure.number(hour.start())), Duration::ZERO);
         }
         if let Some(missed) = progress.newest.map(|last| last + 1).filter(|missed| *missed < newest) {
             progress.pass_from(missed);
@@ -167,6 +180,7 @@ impl Filling<'_> {
         } else {
             progress.fail(self.judge.figure.end(numbers.start), Failed::Query);
             progress.review_from(numbers.start);
+            progress.arrivals.repeat(&self.judge.hours(numbers.start, numbers.start));
         }
         Some(numbers.end)
     }
@@ -176,7 +190,7 @@ impl Filling<'_> {
         let figure = &self.judge.figure;
         progress.failed.take_if(|(end, _)| numbers.contains(&figure.number(*end)));
         let (stored, _) = keeper.read(figure, numbers.clone(), &[ALERTS_TENANT.to_owned()]).await?;
-        let open = Vec::from_iter(numbers.filter(|number| judge.is_open(*number, stored.get(number))));
+        let open = Vec::from_iter(numbers.filter(|number| judge.is_open(*number, stored.get(number), &progress)));
         if let (Some(&first), Some(&last)) = (open.first(), open.last()) {
             let (results, said) = self.evaluate(first..last + 1).await?;
             if !Arc::ptr_eq(&keeper.deleted.borrow().masks, &judge.masks) {
@@ -192,6 +206,7 @@ impl Filling<'_> {
             if keeper.write(figure, self.judge.class, &records).await.is_none() {
                 progress.fail(figure.end(last), Failed::Store);
                 progress.review_from(first);
+                progress.arrivals.repeat(&self.judge.hours(first, last));
             }
         }
         *self.progress = progress;

@@ -2,7 +2,7 @@
 //! a record without series, and a gap has no record.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -30,6 +30,10 @@ pub(super) struct Sample {
     pub(super) version: u8,
     #[serde(rename = "whole")]
     pub(super) is_complete: bool,
+    /// Whether late lines have changed the result. A record with this is only a *mark* on the one with the same `made` and
+    /// `revision`. It has no series, because a copy of the labels could outlive their erasure.
+    #[serde(rename = "late", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_outdated: bool,
     /// When its first revision was made.
     pub(super) made: Timestamp,
     /// The number of corrections for late lines.
@@ -52,6 +56,20 @@ pub(super) struct Record {
 
 impl Sample {
     pub(super) const VERSION: u8 = 1;
+
+    /// Returns the mark for this sample.
+    pub(super) fn mark(&self) -> Self {
+        Self { is_complete: false, is_outdated: true, series: Vec::new(), ..*self }
+    }
+
+    /// Returns whether a series is missing in `other`, or is lower there by more than the order of additions explains.
+    pub(super) fn exceeds(&self, other: &Self) -> bool {
+        let number = |text: &str| text.parse().unwrap_or(f64::NAN);
+        let others = BTreeMap::from_iter(other.series.iter().map(|(labels, value)| (labels, number(value))));
+        self.series.iter().any(|(labels, value)| {
+            others.get(labels).is_none_or(|other| number(value) - other > other.abs() * ROUNDING_MAX)
+        })
+    }
 
     /// Orders the records of one time. The earlier of two wins, because a restore may have brought only some of the logs yet.
     fn rank(&self) -> impl Ord {
@@ -108,13 +126,20 @@ impl Keeper {
 }
 
 fn best(figure: &Figure, entries: &[MergedEntry]) -> Samples {
-    let mut samples = Samples::new();
+    let (mut samples, mut marks) = (Samples::new(), BTreeSet::new());
     for MergedEntry { entry, .. } in entries {
         let Ok(sample) = serde_json::from_str::<Sample>(&entry.line) else { continue };
         let number = figure.number(entry.timestamp) + 1;
-        if sample.version == Sample::VERSION && samples.get(&number).is_none_or(|known| known.rank() < sample.rank()) {
+        if sample.is_outdated {
+            marks.insert((number, sample.made, sample.revision));
+        } else if sample.version == Sample::VERSION
+            && samples.get(&number).is_none_or(|known| known.rank() < sample.rank())
+        {
             samples.insert(number, sample);
         }
+    }
+    for (number, sample) in &mut samples {
+        sample.is_outdated = marks.contains(&(*number, sample.made, sample.revision));
     }
     samples
 }
@@ -126,6 +151,8 @@ fn labels(figure: &Figure) -> [(String, String); 2] {
 
 /// Maximum size of a line. A larger sample is a gap.
 pub(super) const LINE_BYTES_MAX: usize = 64 << 10;
+/// Maximum relative difference between two results of the same lines.
+const ROUNDING_MAX: f64 = 1e-9;
 /// Maximum records of a push, so that they fit into a batch.
 const PUSHED_MAX: usize = 48;
 /// Maximum records of a read. Callers then ask for fewer times.

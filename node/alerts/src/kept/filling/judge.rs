@@ -1,12 +1,14 @@
 //! Decides whether a result becomes a record, and whether that is complete. It does no I/O.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_logql::StreamMatcher;
 use logmesh_protocol::query::{Claim, Completeness};
 use logmesh_protocol::record::put_metadata;
-use logmesh_protocol::segment::Class;
+use logmesh_protocol::segment::{Class, Window};
+use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::Timestamp;
 use logmesh_protocol::version::DiskFormat;
 use logmesh_query::{Masks, Quoted};
@@ -15,6 +17,7 @@ use serde_json::json;
 
 use super::{Failed, Progress};
 use crate::alert::Observed;
+use crate::kept::census::Census;
 use crate::kept::sample::{LINE_BYTES_MAX, Record, Sample};
 use crate::kept::{Figure, Keeper};
 use crate::rule::{Group, Rule};
@@ -28,6 +31,9 @@ pub(super) struct Judge {
     pub(super) masks: Arc<Masks>,
     /// The first sample whose logs may exist, and which its class would keep.
     pub(super) oldest: i64,
+    pub(super) census: Option<Arc<Census>>,
+    /// The class of samples, unless the logs have it too. New samples must not cause comparisons.
+    pub(super) ignored: Option<Class>,
     group: Arc<Group>,
     /// Earlier lines may have expired.
     whole_from: Timestamp,
@@ -38,11 +44,12 @@ pub(super) struct Judge {
 impl Judge {
     /// Returns `None` if samples have no class, or this release cannot read the rule.
     pub(super) async fn new(keeper: &Keeper, figure: &Figure) -> Option<Self> {
-        let (class, group, now) = (keeper.class()?, figure.group.compiled().await.ok()?, Clock::timestamp());
+        let (class, group) = (keeper.class()?, figure.group.compiled().await.ok()?);
+        let (census, now) = (keeper.census().await, Clock::timestamp());
         let read = group.rules[figure.index].quoted(&figure.group.stored.tenant, now, None)?;
         let (retentions, expired_before) = retentions(keeper, &read);
-        let shortest = retentions.iter().min().copied().unwrap_or(Duration::MAX);
-        let longest = retentions.iter().max().copied().unwrap_or_default().min(class.wanted.life());
+        let shortest = retentions.values().min().copied().unwrap_or(Duration::MAX);
+        let longest = retentions.values().max().copied().unwrap_or_default().min(class.wanted.life());
         Some(Self {
             oldest: figure.number(now.saturating_sub(longest).max(class.kept_from.start())) + 1,
             whole_from: now.saturating_sub(shortest).max(expired_before),
@@ -51,6 +58,8 @@ impl Judge {
             figure: figure.clone(),
             late_max: keeper.late_max,
             class: class.class,
+            ignored: Some(class.class).filter(|class| !retentions.contains_key(class)),
+            census,
             group,
             now,
         })
@@ -73,8 +82,19 @@ impl Judge {
     }
 
     /// Returns whether a result could replace the stored sample.
-    pub(super) fn is_open(&self, number: i64, stored: Option<&Sample>) -> bool {
-        stored.is_none_or(|stored| !stored.is_complete || self.is_younger(number, stored, CORRECTED_MAX))
+    pub(super) fn is_open(&self, number: i64, stored: Option<&Sample>, progress: &Progress) -> bool {
+        stored.is_none_or(|stored| {
+            !stored.is_complete
+                || stored.is_outdated
+                || self.is_younger(number, stored, CORRECTED_MAX)
+                || progress.arrivals.compares(&self.hours(number, number))
+        })
+    }
+
+    /// Returns the hours whose lines the samples from `first` to `last` read.
+    pub(super) fn hours(&self, first: i64, last: i64) -> SeqSet {
+        let [first, last] = [self.quoted(first).first, self.quoted(last).last].map(Window::of);
+        SeqSet::from_range(first.0..last.0.saturating_add(1))
     }
 
     /// Returns the record for a result, unless the `stored` one is as good.
@@ -88,7 +108,7 @@ impl Judge {
         if !series.is_empty() {
             progress.first = progress.first.min(number);
         }
-        if !self.is_open(number, stored) {
+        if !self.is_open(number, stored, progress) {
             return None;
         }
         let (quoted, is_answered, mut said) = (self.quoted(number), said.complete, said.clone());
@@ -96,31 +116,45 @@ impl Judge {
         if !is_answered || !said.supports(Claim::Settled) {
             progress.review_from(number);
         }
+        let (hours, is_hidden) = (self.hours(number, number), self.masks.hides_for_now(&quoted));
+        if !is_answered || is_hidden {
+            progress.arrivals.repeat(&hours);
+        }
         if number < progress.first {
             return None;
         }
-        let has_all_logs = self.whole_from <= quoted.first && !self.masks.hides_for_now(&quoted);
+        let has_all_logs = self.whole_from <= quoted.first && !is_hidden;
         let is_complete = has_all_logs && said.supports(Claim::Representative);
         let mut series = Vec::from_iter(series.into_iter().map(|one| (one.labels, one.value.to_string())));
         series.sort();
-        let mut new = Sample { version: Sample::VERSION, is_complete, made: self.now, revision: 0, series };
+        let mut new =
+            Sample { version: Sample::VERSION, is_complete, is_outdated: false, made: self.now, revision: 0, series };
         let rival = stored.filter(|old| old.is_complete || !is_complete);
         if self.is_younger(number, rival.unwrap_or(&new), self.settling()) {
             progress.review_from(number);
         }
-        if let Some(old) = rival {
-            let is_as_good = has_all_logs && said.complete && old.is_complete == is_complete;
-            if !is_as_good || old.series == new.series || !self.is_younger(number, old, CORRECTED_MAX) {
-                return None;
-            }
-            (new.made, new.revision) = (old.made, old.revision + 1);
-        }
-        let line = serde_json::to_string(&new).expect("plain fields can be written as JSON");
-        if (1..new.series.len()).contains(&self.group.limit) || line.len() > LINE_BYTES_MAX {
+        let Some(old) = rival else { return self.record(number, &new, is_answered, progress) };
+        let is_as_good = has_all_logs && said.complete && old.is_complete == is_complete;
+        let change = compare(old, &new, is_as_good, self.is_younger(number, old, CORRECTED_MAX))?;
+        (new.made, new.revision) = (old.made, old.revision + 1);
+        let revised = (change == Change::Revise).then(|| self.record(number, &new, is_answered, progress)).flatten();
+        let needs_mark = old.is_complete && !old.is_outdated && progress.arrivals.compares(&hours);
+        let mark = || Record { time: self.figure.time(number), metadata: Vec::new(), line: encode(&old.mark()) };
+        revised.or_else(|| needs_mark.then(mark))
+    }
+
+    /// Returns `None` if the sample cannot be stored.
+    fn record(&self, number: i64, sample: &Sample, is_answered: bool, progress: &mut Progress) -> Option<Record> {
+        let line = encode(sample);
+        if (1..sample.series.len()).contains(&self.group.limit) || line.len() > LINE_BYTES_MAX {
             progress.fail(self.figure.end(number), Failed::Size);
             return None;
         }
-        Some(Record { time: self.figure.time(number), metadata: self.metadata(&quoted, is_answered)?, line })
+        Some(Record {
+            time: self.figure.time(number),
+            metadata: self.metadata(&self.quoted(number), is_answered)?,
+            line,
+        })
     }
 
     /// Returns the metadata by which deletions find the labels, or `None` if one would remove the record at once. Only a
@@ -149,8 +183,33 @@ impl Judge {
     }
 }
 
+/// The effect of a result that differs from the stored sample.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Change {
+    Revise,
+    /// The sample keeps its values, but is no longer complete.
+    Mark,
+}
+
+/// Returns `None` if the result `new` shows nothing new. An old sample never gets lower values, because logs may be lost, or a restore
+/// may have brought only some.
+fn compare(old: &Sample, new: &Sample, is_as_good: bool, is_young: bool) -> Option<Change> {
+    if is_as_good && is_young {
+        return (old.series != new.series || old.is_outdated).then_some(Change::Revise);
+    }
+    let (has_more, has_less) = (new.exceeds(old), old.exceeds(new));
+    if old.is_complete && is_as_good && !has_less {
+        return (has_more || old.is_outdated).then_some(Change::Revise);
+    }
+    (old.is_complete && (has_more || is_as_good)).then_some(Change::Mark)
+}
+
+fn encode(sample: &Sample) -> String {
+    serde_json::to_string(sample).expect("plain fields can be written as JSON")
+}
+
 /// Returns the retention of each class that these records may have, and the time before which some have expired under other terms.
-fn retentions(keeper: &Keeper, read: &Quoted) -> (Vec<Duration>, Timestamp) {
+fn retentions(keeper: &Keeper, read: &Quoted) -> (BTreeMap<Class, Duration>, Timestamp) {
     let (retention, mut classes) = (keeper.policies.retention(), Vec::new());
     for labels in &read.streams {
         let (mut otherwise, mut is_decided) = (Class::DEFAULT, false);
@@ -169,7 +228,7 @@ fn retentions(keeper: &Keeper, read: &Quoted) -> (Vec<Duration>, Timestamp) {
     let may_match = |selector: &StreamMatcher| read.streams.iter().any(|it| decide(selector, it) != Some(false));
     let expired_before = retention.whole_from(&read.tenant, &classes, may_match);
     let classifier = retention.classifier(&read.tenant, keeper.queries.coordinator.settings.current().retention);
-    (classes.into_iter().map(|class| classifier.terms(class).retention).collect(), expired_before)
+    (classes.into_iter().map(|class| (class, classifier.terms(class).retention)).collect(), expired_before)
 }
 
 /// Returns `None` if the answer depends on other labels.
@@ -181,7 +240,38 @@ fn decide(selector: &StreamMatcher, labels: &[(String, String)]) -> Option<bool>
 const SETTLING_INTERVALS: u32 = 10;
 /// Maximum time until that comparison.
 const SETTLING_MAX: Duration = Duration::from_hours(1);
-/// The time after its making from which a complete sample is final.
+/// The time after its making from which a complete sample is old.
 const CORRECTED_MAX: Duration = Duration::from_hours(6);
-/// The age of its lines from which it is final at once. A guess.
+/// The age of its lines from which it is old at once. A guess.
 const LATE_MAX: Duration = Duration::from_hours(3 * 24);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample(values: &[&str]) -> Sample {
+        let series =
+            values.iter().enumerate().map(|(at, value)| ([("n".into(), at.to_string())].into(), (*value).into()));
+        let (made, series) = (Timestamp::default(), series.collect());
+        Sample { version: Sample::VERSION, is_complete: true, is_outdated: false, made, revision: 0, series }
+    }
+
+    #[test]
+    fn an_old_sample_rises_or_is_marked() {
+        let (revise, mark) = (Some(Change::Revise), Some(Change::Mark));
+        // The changes if the result has all logs, and if not.
+        for (new, expected) in [
+            (&["5", "0.3"][..], [None, None]),
+            (&["5", "0.30000000000000004"], [None, None]),
+            (&["6", "0.3"], [revise, mark]),
+            (&["5", "0.3", "1"], [revise, mark]),
+            (&["6", "0.2"], [mark, mark]),
+            (&["5"], [mark, None]),
+        ] {
+            let change = |is_as_good| compare(&sample(&["5", "0.3"]), &sample(new), is_as_good, false);
+            assert_eq!([true, false].map(change), expected, "{new:?}");
+        }
+        let marked = Sample { is_outdated: true, ..sample(&["5"]) };
+        assert_eq!(compare(&marked, &sample(&["5"]), true, false), revise);
+    }
+}
