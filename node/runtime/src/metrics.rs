@@ -15,13 +15,10 @@ mod old_names;
 mod receivers;
 mod retention;
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use logmesh_ingest::Accepted;
 use logmesh_protocol::replica::{Event, RepairStatus};
-use logmesh_protocol::segment::{Class, Window};
-use parking_lot::Mutex;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
 use prometheus_client::metrics::counter::Counter;
@@ -75,8 +72,6 @@ pub struct Metrics {
     dropped_segments: Counter,
     /// The dropped segments that had expired. Not exported.
     pub expired_segments: Counter,
-    /// For each class, the window after the latest one that this node has deleted as expired. Not exported.
-    pub expired_before: Mutex<BTreeMap<Class, Window>>,
     /// The other dropped segments. Not exported.
     pub handed_over_segments: Counter,
     /// The sum of `records` over all protocols. Not exported.
@@ -169,7 +164,6 @@ impl Metrics {
             mended_batches: Counter::default(),
             dropped_segments: Counter::default(),
             expired_segments: Counter::default(),
-            expired_before: Mutex::default(),
             handed_over_segments: Counter::default(),
             all_records: Counter::default(),
             all_lines_bytes: Counter::default(),
@@ -339,12 +333,6 @@ impl Metrics {
         self.all_lines_bytes.inc_by(accepted.lines_bytes);
     }
 
-    /// Notes that records of a window have expired, on this node or in the archive.
-    pub fn note_expired(&self, class: Class, window: Window) {
-        let after = Window(window.0.saturating_add(1));
-        self.expired_before.lock().entry(class).and_modify(|known| *known = after.max(*known)).or_insert(after);
-    }
-
     /// Counts and logs an event of the state machine.
     pub fn on_event(&self, event: &Event) {
         match event {
@@ -369,9 +357,6 @@ impl Metrics {
                 self.dropped_segments.inc();
                 let cause = if *expired { &self.expired_segments } else { &self.handed_over_segments };
                 cause.inc();
-                if *expired {
-                    self.note_expired(segment.class(), segment.window);
-                }
                 info!(%segment, expired, "segment dropped");
             }
             Event::Offloaded(segment) => {

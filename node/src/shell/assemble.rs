@@ -68,7 +68,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let metrics = metrics_of(&store, &jobs);
     let outside = Outside { store: &store, network: &network, metrics: &metrics };
     let Machine { mesh, stopped, state, deleted, feed, policies } =
-        Machine::start(&jobs, replica, clock, outside, config.own.group_wait);
+        Machine::start(&jobs, replica, clock, outside, &config);
     let Network { net, incoming, gossip, .. } = network;
     let ((seen_sender, seen), (join, joined)) = (watch::channel(Arc::new(seen)), watch::channel(Join::Looking));
     mesh.set_relay(super::relay::sender(net.clone(), seen.clone()));

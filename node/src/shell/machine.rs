@@ -1,11 +1,11 @@
 //! Starts the state machine as an essential job. It cannot be restarted, because a panic can leave its state half changed.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use logmesh_protocol::replica::{MemberState, Replica};
 use logmesh_query::{Deleted, Feed, Masks};
 use logmesh_runtime::clock::Clock;
+use logmesh_runtime::config::Config;
 use logmesh_runtime::jobs::Jobs;
 use logmesh_runtime::mesh::{Mesh, NodeState};
 use logmesh_runtime::metrics::Metrics;
@@ -38,13 +38,7 @@ pub(super) struct Outside<'a> {
 }
 
 impl Machine {
-    pub(super) fn start(
-        jobs: &Jobs,
-        replica: Replica,
-        clock: Clock,
-        outside: Outside<'_>,
-        group_wait: Duration,
-    ) -> Self {
+    pub(super) fn start(jobs: &Jobs, replica: Replica, clock: Clock, outside: Outside<'_>, config: &Config) -> Self {
         let Outside { store, network, metrics } = outside;
         let (mesh, commands) = Mesh::new();
         mesh.ledgers.on_start();
@@ -64,11 +58,12 @@ impl Machine {
             metrics: metrics.clone(),
             ledgers: mesh.ledgers.clone(),
             storing: false,
+            is_forwarder: config.is_forwarder(),
             replication: Replication::default(),
             stopped: Some(stopped_sender),
             state: state.clone(),
         };
-        jobs.spawn_essential("state-machine", task.run(commands, group_wait));
+        jobs.spawn_essential("state-machine", task.run(commands, config.own.group_wait));
         Self { mesh, stopped, state, deleted, feed, policies }
     }
 }

@@ -1,6 +1,7 @@
 //! The mesh task. It owns the state machine, passes inputs to it, and executes its outputs in order. It never decides
 //! anything and never blocks: slow work runs elsewhere, and its result returns as an input.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,6 +30,8 @@ pub(crate) struct MeshTask {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) ledgers: Ledgers,
     pub(crate) storing: bool,
+    /// A forwarder drops the copies that members have, so no records expire with them.
+    pub(crate) is_forwarder: bool,
     pub(crate) replication: Replication,
     pub(crate) stopped: Option<oneshot::Sender<bool>>,
     pub(crate) state: Arc<watch::Sender<NodeState>>,
@@ -119,7 +122,11 @@ impl MeshTask {
     }
 
     fn perform_outputs(&mut self) {
+        let mut expired = BTreeSet::new();
         while let Some(output) = self.replica.poll_output() {
+            if let (Output::Event(Event::Dropped { segment, expired: true }), false) = (&output, self.is_forwarder) {
+                expired.insert(*segment);
+            }
             match output {
                 Output::Acknowledge { ticket, copies } => {
                     if let Some(duration) = self.replication.end(ticket) {
@@ -142,6 +149,7 @@ impl MeshTask {
                 }
             }
         }
+        self.performer.begin_drops(expired);
     }
 
     /// Sends a message in the newest version that both nodes support. If the message does not exist in this version,

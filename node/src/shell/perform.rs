@@ -1,6 +1,6 @@
 //! Executes the state machine's outputs on the store, the network and gossip, without blocking the mesh task.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -19,7 +19,7 @@ use logmesh_query::{Deleted, Feed, Masks};
 use logmesh_runtime::announce::Announcer;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::mesh::Mesh;
-use logmesh_runtime::policies::Policies;
+use logmesh_runtime::policies::{Policies, PolicyError, expiry};
 use logmesh_store::{Append, Commit, CommitError, Committed, Done, SettingChanges, Store, Stored, Verified};
 use tokio::sync::{Semaphore, watch};
 use tracing::warn;
@@ -60,6 +60,8 @@ pub(crate) struct Performer {
     /// Passes deletions to queries.
     deleted: watch::Sender<Deleted>,
     policies: Policies,
+    /// The segments that wait for [`Performer::begin_drops`].
+    drops: Vec<SegmentId>,
 }
 
 impl Performer {
@@ -86,6 +88,7 @@ impl Performer {
             feed: told.feed,
             deleted: told.deleted,
             policies: told.policies,
+            drops: Vec::new(),
         }
     }
 
@@ -117,6 +120,15 @@ impl Performer {
         let positions = self.positions.take().unwrap_or_default();
         self.commit(Commit::Append(group), positions, Box::new(done));
         true
+    }
+
+    /// Begins the drops among the outputs so far. Those of `expired` segments wait until their expiry is saved.
+    pub(crate) fn begin_drops(&mut self, expired: BTreeSet<SegmentId>) {
+        let others = std::mem::take(&mut self.drops).into_iter().filter(|segment| !expired.contains(segment));
+        others.for_each(|segment| self.drop_segment(segment));
+        if !expired.is_empty() {
+            self.drop_expired(expired);
+        }
     }
 
     /// Frees the batches that were kept for peers long enough.
@@ -155,7 +167,7 @@ impl Performer {
             Output::Quarantine { segment, seqs } => self.quarantine(segment, seqs),
             Output::Erase { segment, seqs, erasures } => self.erase(move |with| with.erase(segment, &seqs, &erasures)),
             Output::Purge(erasures) => self.erase(move |with| with.purge(&erasures)),
-            Output::Drop(segment) => self.drop_segment(segment),
+            Output::Drop(segment) => self.drops.push(segment),
             Output::Archive(step) => drop(self.mesh.archive_step.send_replace(Some(step))),
             Output::Persist { what, bytes } => self.persist(what, bytes),
             Output::ApplyDeletions(table) => self.apply_deletions(&table),
@@ -323,12 +335,22 @@ impl Performer {
     fn drop_segment(&self, segment: SegmentId) {
         // Mark the current data for removal now. Batches that arrive before the removal begins are then kept.
         self.store.begin_drop(&segment);
-        self.beside(&self.reads, move |store, _| {
-            let dropped = store.drop_segment(&segment);
-            if let Err(error) = &dropped {
-                warn!(%segment, %error, "segment not dropped");
+        self.beside(&self.reads, move |store, _| Some(drop_marked(store, segment)));
+    }
+
+    /// Drops segments after the policies have saved their expiry. The state machine ignores their new batches meanwhile.
+    fn drop_expired(&self, segments: BTreeSet<SegmentId>) {
+        let (store, mesh, policies) = (self.store.clone(), self.mesh.clone(), self.policies.clone());
+        tokio::spawn(async move {
+            let saved = expiry::save(&policies, segments.iter().map(|id| (id.class(), id.window))).await;
+            // A full disk may need this space for the policy, which the state machine then writes again.
+            let may_drop = saved != Err(PolicyError::Stopping);
+            segments.iter().filter(|_| may_drop).for_each(|segment| store.begin_drop(segment));
+            for segment in segments {
+                let (store, kept) = (store.clone(), Input::Dropped { segment, is_gone: false });
+                let work = may_drop.then(|| tokio::task::spawn_blocking(move || drop_marked(&store, segment)));
+                mesh.tell(if let Some(work) = work { work.await.unwrap_or(kept) } else { kept }).await;
             }
-            Some(Input::Dropped { segment, is_gone: dropped.is_ok() })
         });
     }
 
@@ -385,6 +407,14 @@ fn send_frames(
         return Input::Sent { to, segment, seqs: SeqSet::new(), bytes: 0, purpose };
     }
     Input::Sent { to, segment, seqs, bytes, purpose }
+}
+
+fn drop_marked(store: &Store, segment: SegmentId) -> Input {
+    let dropped = store.drop_segment(&segment);
+    if let Err(error) = &dropped {
+        warn!(%segment, %error, "segment not dropped");
+    }
+    Input::Dropped { segment, is_gone: dropped.is_ok() }
 }
 
 /// Whether a larger extent has replaced this one. The state machine learns of that a moment later.

@@ -1,4 +1,4 @@
-//! Measures segments for the disk budgets of retention classes, and logs and remembers what the classes delete.
+//! Measures segments for the disk budgets of retention classes, and logs what the classes delete.
 
 use std::time::Duration;
 
@@ -6,12 +6,11 @@ use logmesh_protocol::replica::{ClassStatus, Input};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_runtime::config::{show_duration, show_size};
 use logmesh_runtime::jobs::{Failure, Outcome};
-use logmesh_runtime::policies::expiry;
 use logmesh_runtime::policies::retention::is_far_exceeded;
 use logmesh_store::Store;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
-use tracing::{debug, warn};
+use tracing::warn;
 
 use crate::app::SharedApp;
 
@@ -25,13 +24,6 @@ pub(super) async fn watch(app: &SharedApp) -> Outcome {
             let store = app.store.clone();
             if let Some(bytes) = spawn_blocking(move || measure(&store, &segment)).await? {
                 app.mesh.tell(Input::Measured { segment, batches, bytes }).await;
-            }
-        }
-        // A forwarder drops the copies that members have.
-        if app.forwarding.is_none() {
-            let expired_before = app.metrics.expired_before.lock().clone();
-            if let Err(error) = expiry::save(&app.policies, expired_before).await {
-                debug!(%error, "expired hours not saved");
             }
         }
         if app.policies.retention().definitions.iter().next().is_none() {

@@ -109,6 +109,55 @@ fn lines_that_have_expired_stay_missed_after_a_longer_retention_another_class_an
 }
 
 #[test]
+fn an_expiry_is_remembered_after_a_kill() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start(1, &[("LOGMESH_COPIES", "1")]);
+    let admin = mesh.client(0);
+    admin.run("retention set short --keep 1d --yes");
+    admin.run("retention assign short --tenant default --yes");
+    let past = Past::push(&admin);
+    admin.run("retention set short --keep 1h --yes");
+    admin.run("retention apply short --yes");
+    eventually(LONG_TIMEOUT, "the lines have expired", || (past.of_logs(&admin) == json!([])).then_some(()));
+    admin.run("retention set short --keep 1d --yes");
+    mesh.nodes[0].kill9();
+    mesh.nodes[0].restart();
+    let admin = mesh.client(0);
+    let state = Snapshot::decode(&admin.get(SNAPSHOT_PATH).unwrap().body).unwrap();
+    assert!(state.policies.with_prefix("expired/").next().is_some() || past.of_logs(&admin) != json!([]));
+}
+
+#[test]
+fn late_lines_correct_an_old_sample_or_mark_it() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start(1, &[("LOGMESH_COPIES", "1")]);
+    let admin = mesh.client(0);
+    admin.run(CLASS);
+    let past = Past::push_at(&admin, 4 * 24);
+    load(&admin, "n", &group("users", "10m", USERS));
+    load(&admin, "n", &group("inverse", "10m", &format!("1 / {USERS}")));
+    let inverse = |client: &Client| {
+        let (start, end) = (past.start, past.start + 2400);
+        client.try_json(&format!("/logmesh/v1/samples?rule=inverse&start={start}.0&end={end}.0")).unwrap_or_default()
+    };
+    eventually(LONG_TIMEOUT, "both charts are filled", || {
+        [past.kept(&admin, ""), inverse(&admin)].iter().all(|chart| chart["filling"] == false).then_some(())
+    });
+    let (before, inverse_before) = (past.wait_equal(&admin, "gccc"), inverse(&admin));
+    admin.push(&json!({ "team": "cart" }), [[((past.start + 1803) * SECOND).to_string(), "user=ann-adams".into()]]);
+    mesh.nodes[0].terminate();
+    mesh.nodes[0].restart();
+    let admin = mesh.client(0);
+    eventually(LONG_TIMEOUT, "the line counts", || {
+        Some(past.kept(&admin, "")).filter(|chart| states(chart) == "gccc" && chart["result"] != before)
+    });
+    past.wait_equal(&admin, "gccc");
+    // A lower value could also mean that logs are lost.
+    let marked = eventually(LONG_TIMEOUT, "the mark", || Some(inverse(&admin)).filter(|chart| states(chart) == "gcci"));
+    assert_eq!(marked["result"], inverse_before["result"]);
+}
+
+#[test]
 fn a_new_leader_doubles_no_sample_and_incomplete_ones_are_replaced() {
     let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(2, &[("LOGMESH_RETENTION", "1h"), ("LOGMESH_ALERTS_LATE_MAX", "1s")]);
@@ -160,7 +209,11 @@ struct Past {
 
 impl Past {
     fn push(client: &Client) -> Self {
-        let start = (now_nanos() / SECOND / 3600 - 4) * 3600;
+        Self::push_at(client, 4)
+    }
+
+    fn push_at(client: &Client, hours_ago: u64) -> Self {
+        let start = (now_nanos() / SECOND / 3600 - hours_ago) * 3600;
         let lines =
             [(600, "ann-adams"), (1199, "bob-brown"), (1800, "ann-adams"), (1801, "ann-adams"), (1802, "ann-adams")];
         let values = lines.map(|(at, user)| [((start + at) * SECOND).to_string(), format!("user={user}")]);

@@ -12,6 +12,7 @@ use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_query::archive::catalog::{self, Catalog, Described, Fault, ListedObject, Traffic};
 use logmesh_runtime::clock::Clock;
+use logmesh_runtime::policies::{Policies, expiry};
 use logmesh_runtime::snapshot::{self, Snapshot, Stamp};
 use logmesh_store::object::{Footer, Name, Object, ObjectError, PREFIX, class_prefix, day_prefix, parse_day};
 use tokio::task::spawn_blocking;
@@ -38,7 +39,11 @@ type Rewrite = dyn Fn(&Object) -> Result<Option<Object>, ObjectError> + Send + S
 pub(crate) type Clean = BTreeSet<[u8; 32]>;
 
 /// Deletes the objects of each class before its window.
-pub(crate) async fn expire(objects: Objects<'_>, firsts: &[(Class, Window)]) -> Result<(), StepError> {
+pub(crate) async fn expire(
+    objects: Objects<'_>,
+    policies: &Policies,
+    firsts: &[(Class, Window)],
+) -> Result<(), StepError> {
     let bucket = objects.bucket;
     for &(class, first) in firsts {
         for day in days(bucket, class).await?.into_iter().filter(|day| day * 24 < first.0) {
@@ -46,7 +51,8 @@ pub(crate) async fn expire(objects: Objects<'_>, firsts: &[(Class, Window)]) -> 
             let past: Vec<String> =
                 listed.filter(|name| Name::parse(name).is_some_and(|it| it.window < first)).collect();
             let (count, last) = (past.len(), past.iter().filter_map(|name| Some(Name::parse(name)?.window)).max());
-            last.into_iter().for_each(|window| objects.metrics.note_expired(class, window));
+            let saved = expiry::save(policies, last.map(|window| (class, window))).await;
+            saved.map_err(|error| StepError::Other(format!("expired hours not saved: {error}")))?;
             let deletions = stream::iter(past).map(|name| async move { bucket.delete(&name).await });
             deletions.buffer_unordered(DELETIONS_AT_ONCE).try_collect::<()>().await?;
             if count > 0 {

@@ -102,7 +102,7 @@ impl Performer<'_> {
                 self.keeper.keep(objects, self.archive, &keep, erase_extents(self.services, &rows)?).await
             }
             Step::Expire(firsts) => {
-                upkeep::expire(objects, &firsts).await?;
+                upkeep::expire(objects, &self.services.policies, &firsts).await?;
                 let retention = self.services.policies.retention();
                 let is_wanted = retention.definitions.iter().any(|(_, class)| class.wanted.archive.is_some());
                 Ok(if is_wanted || upkeep::has_objects(&bucket).await? { Outcome::Done } else { Outcome::Emptied })

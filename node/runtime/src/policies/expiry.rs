@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use logmesh_protocol::policy::{PolicyRow, PolicyTable};
+use logmesh_protocol::replica::{Durability, Replica};
 use logmesh_protocol::segment::{Class, Window};
 
 use super::kinds::Kind;
@@ -13,13 +14,22 @@ pub fn before(table: &PolicyTable, class: Class) -> Window {
     Window(table.get(&key(class)).and_then(|text| text.parse().ok()).unwrap_or(0))
 }
 
-/// Writes the windows that are later than those of the policies.
-pub async fn save(policies: &Policies, expired_before: BTreeMap<Class, Window>) -> Result<(), PolicyError> {
-    let table = policies.table();
-    let later = expired_before.into_iter().filter(|(class, window)| *window > before(&table, *class));
-    // With a fixed width, the latest window is the greatest value, and wins.
-    let rows = Vec::from_iter(later.map(|(class, window)| PolicyRow::new(key(class), format!("{:010}", window.0))));
-    if rows.is_empty() { Ok(()) } else { policies.change(|_, _| Ok(rows)).await }
+/// Notes that records of these windows expire, and returns when that is durable on this node. They must be deleted only afterwards.
+pub async fn save(policies: &Policies, expired: impl IntoIterator<Item = (Class, Window)>) -> Result<(), PolicyError> {
+    let mut firsts = BTreeMap::new();
+    for (class, window) in expired {
+        let first = firsts.entry(class).or_insert(0);
+        *first = window.0.saturating_add(1).max(*first);
+    }
+    let rows = move |replica: &Replica, _| {
+        firsts.retain(|class, first| {
+            Window(*first) > before(replica.policies(), *class)
+                || replica.policy_durability(&key(*class)) != Durability::Durable
+        });
+        // With a fixed width, the latest window is the greatest value, and wins.
+        Ok(firsts.into_iter().map(|(class, first)| PolicyRow::new(key(class), format!("{first:010}"))))
+    };
+    policies.change(rows).await
 }
 
 fn key(class: Class) -> String {

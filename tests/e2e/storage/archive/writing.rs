@@ -9,6 +9,8 @@ mod recovery;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use logmesh_api::transfer::SNAPSHOT_PATH;
+use logmesh_runtime::snapshot::Snapshot;
 use logmesh_store::object::{Name, Object};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -77,6 +79,10 @@ fn a_shorter_term_waits_for_its_notice_and_then_deletes_objects() {
     eventually(LONG_TIMEOUT, "the older object is deleted", || {
         (has_expired() && count(&client) == (10, true)).then_some(())
     });
+    let state = Snapshot::decode(&client.get(SNAPSHOT_PATH).unwrap().body).unwrap();
+    let expired = Vec::from_iter(state.policies.with_prefix("expired/").map(|(_, hour)| hour.parse::<u64>().unwrap()));
+    let hours_ago = now_nanos() / 3_600_000_000_000 - expired.first().expect("the expiry is saved before the deletion");
+    assert!((298..=301).contains(&hours_ago), "{expired:?}");
     let [(last, _)] = &archived(directory.path())[..] else { panic!("one object stays") };
     fs::remove_file(last).unwrap();
     assert_eq!(count(&client), (0, false), "the mesh knows that the archive has lost an object");
