@@ -46,6 +46,8 @@ pub(crate) struct Journal {
     checked_at: Timestamp,
     /// Whether a process has reached the end of the journal, so that the next one follows it.
     follows: bool,
+    /// Whether the last process was started without the id of this machine.
+    lacks_machine_id: bool,
     failed_at: Option<Timestamp>,
     behind_since: Option<Timestamp>,
     has_more: bool,
@@ -90,6 +92,7 @@ impl Journal {
             denied: None,
             checked_at: Timestamp::MIN,
             follows: false,
+            lacks_machine_id: false,
             failed_at: None,
             behind_since: None,
             has_more: false,
@@ -131,10 +134,11 @@ impl Journal {
     }
 
     pub(crate) fn status(&self, now: Timestamp) -> SourceStatus {
-        let failure = || self.process.as_ref().and_then(Journalctl::warning).or(self.status.problem.clone());
+        let failure = self.process.as_ref().and_then(Journalctl::warning).or(self.status.problem.clone());
+        let problems = failure.into_iter().chain(self.lacks_machine_id.then(|| NO_MACHINE_ID.to_owned()));
         SourceStatus {
             lag_seconds: self.behind_since.map_or(0, |since| between(since, now).as_secs()),
-            problem: self.denied.clone().or_else(failure),
+            problem: self.denied.clone().or_else(|| problems.reduce(|first, second| format!("{first}; {second}"))),
             ..self.status.clone()
         }
     }
@@ -161,13 +165,15 @@ impl Journal {
 
     /// `--follow` may show only the boot whose id is in `/proc`. In a container, a service with its own `/proc` sees the id of the
     /// host there, and would get no entry. Only `--merge` prevents that. Without `--root`, it also adds the journals of other machines.
-    fn arguments_for_all_boots(&self) -> Vec<String> {
+    ///
+    /// Returns `None` if the id of this machine is unknown.
+    fn arguments_for_all_boots(&self) -> Option<Vec<String>> {
         if self.root_argument().is_some() {
-            return vec!["--merge".to_owned()];
+            return Some(vec!["--merge".to_owned()]);
         }
-        let text = read_file(Path::new("/etc/machine-id")).unwrap_or_default();
-        let id = Some(text.trim()).filter(|id| id.len() == MACHINE_ID_DIGITS);
-        id.map_or_else(Vec::new, |id| vec!["--merge".to_owned(), format!("_MACHINE_ID={id}")])
+        let text = read_file(Path::new("/etc/machine-id")).ok()?;
+        let id = Some(text.trim()).filter(|id| id.len() == MACHINE_ID_DIGITS)?;
+        Some(vec!["--merge".to_owned(), format!("_MACHINE_ID={id}")])
     }
 
     fn start_process(&mut self, now: Timestamp) {
@@ -179,9 +185,11 @@ impl Journal {
         let since = self.position.since_seconds.map(|seconds| format!("--since=@{seconds}"));
         let mut arguments = Vec::from_iter(cursor.or(since));
         arguments.extend(self.root_argument());
+        let for_all_boots = self.arguments_for_all_boots();
+        self.lacks_machine_id = for_all_boots.is_none();
         if self.follows {
             arguments.extend(["--follow", "--no-tail"].map(str::to_owned));
-            arguments.extend(self.arguments_for_all_boots());
+            arguments.extend(for_all_boots.into_iter().flatten());
         }
         match Journalctl::start(&arguments) {
             Ok(process) => (self.process, self.is_at_cursor) = (Some(process), true),
@@ -280,6 +288,8 @@ fn metadata(entry: Entry) -> Labels {
     metadata
 }
 
+const NO_MACHINE_ID: &str = "entries may be missing, because /etc/machine-id has no id; mount the file of the host or run \
+                             systemd-machine-id-setup, and restart the node";
 const MACHINE_ID_DIGITS: usize = 32;
 pub(crate) const KEY: &str = "collect/journal";
 /// Prefixes of the fields that only repeat the time or the position of an entry.

@@ -54,6 +54,29 @@ fn a_journal_that_may_not_be_read_fails_the_status() {
 }
 
 #[test]
+fn a_missing_machine_id_fails_the_status() {
+    let _turn = Weight::Light.turn();
+    let Some((host, journald)) = start_journald() else { return };
+    write(&host, &journald, "shop", 1);
+    // In its own namespace, the node sees this journal instead of that of the machine, and no id.
+    let hide = format!(
+        "mount --bind {} /run; mount -t tmpfs none /var/log; [ ! -e /etc/machine-id ] || mount --bind /dev/null /etc/machine-id",
+        host.path("run")
+    );
+    let script = format!(
+        "#!/bin/sh\nexec unshare --mount sh -ec '{hide}; exec \"$0\" \"$@\"' '{}' \"$@\"\n",
+        binary().display()
+    );
+    host.append("nameless", &script);
+    std::fs::set_permissions(host.path("nameless"), PermissionsExt::from_mode(0o700)).expect("the file is ours");
+    let plan = host.plan().set("LOGMESH_COLLECT_ROOT", "/").set("LOGMESH_COLLECT_SOURCES", "journal");
+    let mut node = NodePlan { binary: Some(host.path("nameless").into()), ..plan }.start();
+    node.wait_ready();
+    journal_status(&node, |source| source["problem"].as_str().is_some_and(|it| it.contains("/etc/machine-id")));
+    assert!(!run_logmesh(&["status", "--check", "--node", &node.client().url("")]).0.success());
+}
+
+#[test]
 fn imported_rules_and_stages_apply_to_the_journal() {
     let _turn = Weight::Light.turn();
     let Some((host, journald)) = start_journald() else { return };
