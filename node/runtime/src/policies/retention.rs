@@ -29,7 +29,16 @@ pub struct Retention {
     pub definitions: Definitions,
     /// The assignments of each tenant.
     pub assignments: BTreeMap<String, Vec<Assignment>>,
+    pasts: BTreeMap<String, Past>,
     table: Arc<PolicyTable>,
+}
+
+/// What is known about the earlier classes of a tenant.
+#[derive(Default)]
+struct Past {
+    /// The selector of each present or removed assignment, and the time of its last change.
+    changes: Vec<(Option<StreamMatcher>, Timestamp)>,
+    used: Vec<Class>,
 }
 
 /// Gives a class to streams of a tenant.
@@ -53,16 +62,23 @@ pub struct Classifier {
 impl Retention {
     /// Reads the classes and the assignments.
     pub fn of(table: Arc<PolicyTable>) -> Self {
-        let read = |(key, class): (&str, &str)| {
-            let (tenant, selector) = key[ASSIGNED.len()..].split_once('/')?;
-            let selector = Some(selector).filter(|text| !text.is_empty()).map(parse_selector).transpose().ok()?;
-            Some((tenant.to_owned(), Assignment { selector, class: Class(class.parse().ok()?) }))
-        };
-        let mut assignments: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (tenant, assignment) in table.with_prefix(ASSIGNED).filter_map(read) {
-            assignments.entry(tenant).or_default().push(assignment);
+        let (mut assignments, mut pasts) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Past>::new());
+        for row in table.rows().filter(|row| row.key.starts_with(ASSIGNED)) {
+            let Some((tenant, selector)) = row.key[ASSIGNED.len()..].split_once('/') else { continue };
+            let Ok(selector) = Some(selector).filter(|text| !text.is_empty()).map(parse_selector).transpose() else {
+                continue;
+            };
+            // A removal has no time.
+            let changed_at = if row.value.is_some() { row.version } else { Timestamp::MAX };
+            pasts.entry(tenant.to_owned()).or_default().changes.push((selector.clone(), changed_at));
+            if let Some(class) = row.value.as_ref().and_then(|class| class.parse().ok()) {
+                assignments.entry(tenant.to_owned()).or_default().push(Assignment { selector, class: Class(class) });
+            }
         }
-        Self { definitions: Definitions::of(&table), assignments, table }
+        for (tenant, class) in used_classes(&table) {
+            pasts.entry(tenant.to_owned()).or_default().used.push(class);
+        }
+        Self { definitions: Definitions::of(&table), assignments, pasts, table }
     }
 
     pub(super) fn is_of(&self, table: &Arc<PolicyTable>) -> bool {
@@ -104,16 +120,11 @@ impl Retention {
     /// tells whether a selector can cover one of them.
     pub fn whole_from(&self, tenant: &str, classes: &[Class], may_match: impl Fn(&StreamMatcher) -> bool) -> Timestamp {
         let expired = |class: Class| expiry::before(&self.table, class).start();
-        let prefix = assignment_key(tenant, None);
-        let changed_at = self.table.rows().filter_map(|row| {
-            let selector = row.key.strip_prefix(&prefix)?;
-            let applies = selector.is_empty() || parse_selector(selector).is_ok_and(|selector| may_match(&selector));
-            // A removal has no time.
-            applies.then(|| if row.value.is_some() { row.version } else { Timestamp::MAX })
+        let earlier = self.pasts.get(tenant).and_then(|Past { changes, used }| {
+            let changes = changes.iter().filter(|(selector, _)| selector.as_ref().is_none_or(&may_match));
+            // Before their last assignment, the streams may have had any class of the tenant.
+            used.iter().copied().chain([Class::DEFAULT]).map(expired).max().min(changes.map(|(_, at)| *at).max())
         });
-        // Before their last assignment, the streams may have had any class of the tenant.
-        let used = used_classes(&self.table).filter_map(|(other, class)| (other == tenant).then_some(class));
-        let earlier = used.chain([Class::DEFAULT]).map(expired).max().min(changed_at.max());
         classes.iter().copied().map(expired).chain(earlier).max().unwrap_or(Timestamp::MIN)
     }
 
