@@ -1,10 +1,22 @@
 //! Sorts the commands into groups for `--help`, and names the page of the manual for each.
 
+use std::ffi::OsStr;
+
 use clap::Command;
 use logmesh_api::manual::PATH;
 
-/// Returns the definition with the groups and the pages.
-pub(super) fn complete(mut root: Command) -> Command {
+/// Returns the definition with the pages. It also has the groups, unless the `first` argument names a command, which never shows them.
+pub(super) fn complete(mut root: Command, first: Option<&OsStr>) -> Command {
+    if first.is_none_or(|first| root.find_subcommand(first).is_none()) {
+        root = with_groups(root);
+    }
+    for (name, page) in GROUPS.iter().flat_map(|(_, commands)| *commands) {
+        root = root.mut_subcommand(name, |command| with_pages(command, page));
+    }
+    with_page(root.max_term_width(WIDTH_MAX), "")
+}
+
+fn with_groups(root: Command) -> Command {
     let styles = root.get_styles().clone();
     let (header, mut lists) = (styles.get_header(), String::new());
     for (at, (title, commands)) in GROUPS.into_iter().enumerate() {
@@ -20,12 +32,8 @@ pub(super) fn complete(mut root: Command) -> Command {
         let list = group.max_term_width(WIDTH_MAX).render_help();
         lists += &format!("{header}{title}:{header:#}\n{}\n", list.ansi());
     }
-    for (name, page) in GROUPS.iter().flat_map(|(_, commands)| *commands) {
-        root = root.mut_subcommand(name, |command| with_pages(command, page));
-    }
     let options = format!("{header}Options:{header:#}\n{{options}}{{after-help}}");
-    let root = root.help_template(format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{lists}{options}"));
-    with_page(root.max_term_width(WIDTH_MAX), "")
+    root.help_template(format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{lists}{options}"))
 }
 
 fn with_pages(command: Command, page: &str) -> Command {
@@ -122,6 +130,14 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
+
+    #[test]
+    fn groups_are_rendered_only_if_they_can_be_shown() {
+        for (first, expected) in [(None, true), (Some("--help"), true), (Some("help"), true), (Some("query"), false)] {
+            let help = complete(crate::Cli::command(), first.map(OsStr::new)).render_help().to_string();
+            assert_eq!(help.contains("Run nodes:"), expected, "{first:?}");
+        }
+    }
 
     #[test]
     fn each_command_is_in_one_group() {

@@ -76,8 +76,9 @@ pub type Serve = fn(Config, bool) -> Result<(), Box<dyn Error + Send + Sync>>;
 
 /// Runs the command that the arguments of this process name. Prints errors to the standard error.
 pub fn main(version: &'static str, serve: Serve) -> ExitCode {
-    let definition = || help::complete(Cli::command().version(version));
-    let parsed = Cli::from_arg_matches(&definition().get_matches());
+    let definition = || help::complete(Cli::command().version(version), None);
+    let matches = help::complete(Cli::command().version(version), std::env::args_os().nth(1).as_deref()).get_matches();
+    let parsed = Cli::from_arg_matches(&matches);
     let Cli { command } = parsed.unwrap_or_else(|error| error.format(&mut definition()).exit());
     if matches!(command, Command::Join(_) | Command::Invite(_) | Command::Push(_)) {
         scope::omit_warning();
