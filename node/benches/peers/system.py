@@ -7,6 +7,7 @@ import subprocess
 import threading
 import time
 from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -20,6 +21,7 @@ from logs import Logs
 CLIENTS = 4
 # Maximum time for a request, and for a system to finish its work.
 TIMEOUT_SECONDS = 900
+RECENT_PORTS: deque[int] = deque(maxlen=64)
 
 
 class Refused(Exception):
@@ -169,5 +171,10 @@ def wait_until(what: str, condition: Callable[[], bool], lasting_seconds: float 
 
 
 def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
+    """Returns a port that no recent call has returned, because its system may not listen yet."""
+    while True:
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            port = int(listener.getsockname()[1])
+        if port not in RECENT_PORTS:
+            RECENT_PORTS.append(port)
+            return port
