@@ -8,6 +8,7 @@
 mod build;
 pub(crate) mod escapes;
 mod fields;
+mod marks;
 mod probe;
 mod set;
 mod terms;
@@ -24,6 +25,7 @@ pub use build::EncodedIndex;
 pub(crate) use build::IndexBuilder;
 pub(crate) use fields::FieldValues;
 use fields::StoredFields;
+pub use marks::{add_marks, marks_admit_field, marks_admit_spelling};
 pub use probe::{Candidates, Probe};
 use set::Set;
 

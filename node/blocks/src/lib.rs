@@ -55,6 +55,7 @@ pub use error::{BlockError, Unreadable};
 pub use filter::Filter;
 pub use frames::Storage;
 pub use index::{Candidates, EncodedIndex, ID_SET, Index, Indexed, Probe, SETS};
+pub use index::{add_marks, marks_admit_field, marks_admit_spelling};
 pub use limits::{ROWS_MAX, TEXT_BYTES_MAX};
 pub use metadata::Metadata;
 pub use needle::Needle;

@@ -11,7 +11,7 @@ use logmesh_base::codec;
 use logmesh_base::record::{metadata_pairs, put_metadata};
 use logmesh_base::segment::{ExtentId, Window};
 use logmesh_base::varint::{put_bytes, put_u64, take_bytes};
-use logmesh_blocks::RowSet;
+use logmesh_blocks::{RowSet, add_marks};
 
 use self::rollups::Rollups;
 use crate::catalog::Times;
@@ -105,6 +105,7 @@ struct Tenant {
     bins: Bins,
     sliced: Vec<(usize, Sliced)>,
     other_names: BTreeSet<String>,
+    marks: Vec<u32>,
     rows: u64,
     lines_bytes: u64,
 }
@@ -161,6 +162,7 @@ impl Builder<'_> {
         self.cover.extents.push(Covered { segment, from, to, first: header.first, last: header.last });
         let head = DetachedIndex::encode(self.view, filed).unwrap_or_default();
         let mut bytes = head.len() + size_of::<Covered>();
+        let index = DetachedIndex::decode(self.view, (header.id, ""), &head, &|_, _, _| true).map(|it| it.head);
         self.heads.push(head);
         for (at, listed) in (0..).zip(&header.tenants) {
             let (tenant, mut cells) = (self.tenants.entry(listed.tenant.clone()).or_default(), Vec::new());
@@ -170,6 +172,7 @@ impl Builder<'_> {
             let blocks = header.blocks.iter().enumerate().filter(|(_, block)| block.tenant == at);
             tenant.bins.blocks.push((extent, blocks.clone().count() as u32));
             for (place, block) in blocks {
+                add_marks(&mut tenant.marks, index.as_ref(), place);
                 let numbers = &numbers[block.streams()];
                 let counted = tally_of(self.view, filed, place).and_then(|it| Some((tenant.add_metadata(&it.0)?, it)));
                 for (stream, number) in numbers.iter().enumerate() {
@@ -291,7 +294,7 @@ impl Tenant {
         pages.add(IndexPage::Bins(tenant), &codec::encode(VERSION, &self.bins))?;
         pages.add(IndexPage::Names(tenant), &codec::encode(VERSION, &names))?;
         let (stream_count, rollup_count) = (streams.len() as u32, sums.len() as u32);
-        Some(CoveredTenant { stream_count, rollup_count, labels, shared: self.shared() })
+        Some(CoveredTenant { stream_count, rollup_count, labels, shared: self.shared(), marks: self.marks })
     }
 }
 

@@ -12,6 +12,7 @@ mod foreign;
 mod formats;
 mod headers;
 mod ids;
+mod meeting;
 mod notes;
 mod objects;
 mod one_field;

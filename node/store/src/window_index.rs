@@ -68,6 +68,8 @@ pub(crate) struct CoveredTenant {
     pub(crate) labels: Option<Vec<CoveredLabel>>,
     /// The union of [`Stream::shared`].
     pub(crate) shared: Halves,
+    /// The [marks](logmesh_blocks::add_marks) of its blocks.
+    pub(crate) marks: Vec<u32>,
 }
 
 /// A name of the labels of a tenant.
@@ -435,7 +437,7 @@ thread_local! {
 /// Added to the number of a tenant in the keys of its rollups.
 pub(crate) const ROLLUPS: u32 = 1 << 31;
 /// Readers ignore an index of another version, and the store builds it again.
-pub(crate) const VERSION: u8 = 5;
+pub(crate) const VERSION: u8 = 6;
 /// Maximum size of the filter of labels. Those of a month should fit into the cache of RocksDB.
 const FILTER_BYTES_MAX: usize = 12 << 10;
 /// Number of extents from which a stripe of ids is read faster than a page of each.

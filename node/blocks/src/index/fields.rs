@@ -132,6 +132,11 @@ impl StoredFields {
         self.unknown >> source as u8 & 1 == 1
     }
 
+    /// Returns the ids of the listed fields.
+    pub(super) fn ids(&self) -> impl Iterator<Item = u32> {
+        self.entries.iter().map(|entry| entry.id)
+    }
+
     /// Whether the block may have a field with such a value. `id` is the result of [`id_of`].
     pub(super) fn may_have(&self, id: u32, field: &Field) -> bool {
         let entry = self.entries.binary_search_by_key(&id, |entry| entry.id).map(|at| &self.entries[at]);
@@ -181,7 +186,7 @@ pub(super) fn id_of(field: &Field) -> u32 {
 }
 
 /// Returns an id: the FNV-1a hash of a name, with the source in its two lowest bits.
-fn with_source(hash: u32, source: FieldSource) -> u32 {
+pub(super) fn with_source(hash: u32, source: FieldSource) -> u32 {
     hash & !3 | source as u32
 }
 

@@ -2,6 +2,7 @@
 
 mod counter;
 mod heads;
+mod meeting;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -79,7 +80,9 @@ impl<'a> Narrower<'a> {
                 && extent.times().overlaps(&request.range)
                 && self.planner.needs_any((first, last))
         }));
-        let matched = self.by_labels(&mut index, segments, &mut needed, &mut found)?;
+        let condition = request.condition.filter(|_| request.uses_filters && needed.contains(&true));
+        let meeting = condition.and_then(|condition| meeting::streams(&index, condition));
+        let matched = self.by_labels(&mut index, (segments, meeting.as_deref()), &mut needed, &mut found)?;
         let (cover, shared) = (&index.cover, matched.as_ref().map_or(index.shared(), |matched| matched.shared));
         if request.counting.is_some() && needed.contains(&true) {
             found.compared.extend(cover.segments.iter().filter(|it| cover.has(it)).map(|segment| (*segment, shared)));
@@ -90,7 +93,7 @@ impl<'a> Narrower<'a> {
             sliced.extend(index.sliced());
             sliced.retain(|at, _| needed[*at] && self.is_whole(&cover.id(&cover.extents[*at])));
             streams.iter().for_each(|streams| sliced.values_mut().for_each(|sliced| sliced.keep_streams(streams)));
-            if !skipper.is_empty() {
+            if skipper.has_id() || !skipper.is_empty() && meeting.is_none() {
                 heads::rule_out(self.planner, &index, (&mut needed, &mut sliced), &mut found.findings)?;
             }
             sliced.retain(|_, sliced| sliced.are_few());
@@ -107,15 +110,20 @@ impl<'a> Narrower<'a> {
     }
 
     /// Counts entries, from the rollups if possible, and rules out extents. Returns the matching streams if it has looked at them.
+    /// Only the `meeting` streams can meet the condition of the scan.
     fn by_labels(
         &self,
         index: &mut WindowIndex<'_>,
-        segments: &[SegmentId],
+        (segments, meeting): (&[SegmentId], Option<&[u32]>),
         needed: &mut [bool],
         found: &mut Narrowing,
     ) -> Option<Option<Matched>> {
         let (request, mut counted) = (self.planner.request, self.counting.map(|_| segments));
-        let candidates = if needed.contains(&true) { index.candidates(request.required)? } else { Vec::new() };
+        let is_needed = needed.contains(&true) && meeting.is_none_or(|meeting| !meeting.is_empty());
+        let mut candidates = if is_needed { index.candidates(request.required)? } else { Vec::new() };
+        if let Some(meeting) = meeting {
+            candidates = meeting.iter().copied().filter(|stream| candidates.binary_search(stream).is_ok()).collect();
+        }
         if counted.is_some() && candidates.len() > FEW_STREAMS_MAX.min(index.stream_count as usize / FEW_PARTS) {
             let by_rollups = |index: &WindowIndex<'_>| {
                 let matched = self.matched(index, &index.candidates(request.required)?)?;
@@ -260,6 +268,8 @@ fn are_slices_enough(index: &WindowIndex<'_>, candidates: &[u32]) -> bool {
 
 /// A selector of more than one in this many streams rules out hardly any extent. A guess.
 const FEW_PARTS: usize = 8;
+/// Maximum labels of a condition that are looked up. Any stream may have the others.
+const LABELS_MAX: usize = 64;
 /// Maximum size of the labels that a thread remembers from one window to the next.
 const KNOWN_BYTES_MAX: usize = 2 << 20;
 /// Maximum streams that are counted one by one although they have rollups. A coordinator saves a scan if it knows them.

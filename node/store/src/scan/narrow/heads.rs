@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use logmesh_base::condition::Condition;
 use logmesh_base::selection::Required;
 
-use super::FEW_PARTS;
+use super::{FEW_PARTS, LABELS_MAX};
 use crate::id_stripes::StripeReader;
 use crate::index::DetachedIndex;
 use crate::keys::IndexPage;
@@ -102,6 +102,3 @@ fn add_labels<'a>(
         | Condition::Unusual(..) => {}
     }
 }
-
-/// Maximum labels of a condition that are looked up. Any block may have the others.
-const LABELS_MAX: usize = 64;
