@@ -152,19 +152,41 @@ impl<'a> WordSearch<'a> {
         let clauses = words.clauses.clone();
         let mut terms = words.terms_mut();
         terms.retain(|term| term.tests.iter().any(|test| test.value().is_some()));
-        for term in terms.into_iter().take(TRIES_MAX) {
-            self.complete(term).await?;
-            self.add_rival_cases(term, &clauses).await?;
+        terms.truncate(TRIES_MAX);
+        for test in terms.iter_mut().flat_map(|term| &mut term.tests) {
+            self.convert_to_label(test).await?;
+        }
+        let selecting = Vec::from_iter(clauses.iter().filter(|clause| self.selects(clause)).cloned());
+        let are_found = !selecting.is_empty() && self.finds_together(&terms, &clauses).await?;
+        for term in terms {
+            if !are_found {
+                self.complete(term).await?;
+            }
+            self.add_rival_cases(term, if are_found { &[] } else { &selecting }).await?;
         }
         Ok(words)
+    }
+
+    /// Whether a clause tests a label of streams.
+    fn selects(&self, clause: &Clause) -> bool {
+        matches!(&clause.node, Node::Term(term) if term.tests.iter().any(|test| self.is_label(test)))
+    }
+
+    fn is_label(&self, test: &Test) -> bool {
+        matches!(test, Test::Field(key, _) if self.labels.as_ref().is_some_and(|it| it.contains(&label_of(key))))
+    }
+
+    /// Returns whether one line passes all these terms, if `clauses` demand that. In few streams, this one search costs less
+    /// than one for each term in all.
+    async fn finds_together(&mut self, terms: &[&mut Term], clauses: &[Clause]) -> Result<bool, QueryError> {
+        let each = terms.iter().flat_map(|term| Words::of(term.tests.clone()).clauses).collect();
+        let are_demanded = clauses.iter().all(|clause| matches!(clause.node, Node::Term(_)));
+        Ok(terms.len() > 1 && are_demanded && self.finds(&Words::with(each)).await?)
     }
 
     /// Adds other readings to the test of a field that finds nothing. It keeps its own, so that a saved query finds the lines
     /// that arrive later.
     async fn complete(&mut self, term: &mut Term) -> Result<(), QueryError> {
-        for test in &mut term.tests {
-            self.convert_to_label(test).await?;
-        }
         let value = term.tests.iter().find_map(Test::value).cloned();
         let is_exact = matches!(value, Some(Value::Exact(_) | Value::Present)) && term.others.is_empty();
         let is_saved = term.tests.iter().any(|test| matches!(test, Test::Field(name, _) if self.is_saved(name)));
@@ -235,18 +257,16 @@ impl<'a> WordSearch<'a> {
         Ok(true)
     }
 
-    /// Adds the cases of a name that only some streams have, if they are metadata, or if `clauses` select streams without the name.
-    async fn add_rival_cases(&mut self, term: &mut Term, clauses: &[Clause]) -> Result<(), QueryError> {
-        let is_label = |test: &Test| matches!(test, Test::Field(key, _) if self.labels.as_ref().is_some_and(|it| it.contains(&label_of(key))));
+    /// Adds the cases of a name that only some streams have, if they are metadata, or if the streams of the `selecting` clauses lack it.
+    async fn add_rival_cases(&mut self, term: &mut Term, selecting: &[Clause]) -> Result<(), QueryError> {
         let cases = Term { tests: missing_cases(term), others: Vec::new() };
         if cases.tests.is_empty()
-            || term.tests.iter().any(|it| is_label(it) || is_level(it) || matches!(it, Test::Label(..)))
+            || term.tests.iter().any(|it| self.is_label(it) || is_level(it) || matches!(it, Test::Label(..)))
         {
             return Ok(());
         }
-        let selects = |clause: &&Clause| matches!(&clause.node, Node::Term(term) if term.tests.iter().any(is_label));
         let mut selected = Words::of(term.presence());
-        selected.clauses.extend(clauses.iter().filter(selects).cloned());
+        selected.clauses.extend_from_slice(selecting);
         // Without a parser, the index answers this.
         let mut in_metadata = self.query(&Words::of(cases.presence()))?;
         in_metadata.stages.retain(|stage| self.within.stages.contains(stage) || !stage.is_parser());
