@@ -33,7 +33,7 @@ pub struct Retention {
     table: Arc<PolicyTable>,
 }
 
-/// What is known about the earlier classes of a tenant.
+/// The history of a tenant's assignments and classes.
 #[derive(Default)]
 struct Past {
     /// The selector of each present or removed assignment, and the time of its last change.

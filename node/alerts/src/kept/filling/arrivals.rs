@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::kept::census::Census;
 
-/// What a figure knows about the batches of past hours. Hours are named by their numbers.
+/// The batch counts of past hours, and the hours that a figure must compare again. Each hour is the number of its window.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Arrivals {
