@@ -154,7 +154,6 @@ async fn find(app: &App, tenant: String, id: DeletionId) -> Result<RequestStatus
 impl App {
     /// Returns the deletion that a request asks for, if the mesh can take it.
     async fn admit(&self, caller: &Caller, params: &Params) -> Result<Deletion, Refused> {
-        let began = Clock::timestamp();
         let (deletion, _) = read_deletion(self, caller, params).await?;
         if deletion.is_secret() {
             self.check_erasable().await?;
@@ -167,7 +166,7 @@ impl App {
             self.mesh.ask(move |replica, _| replica.deletions().admit(&tenant)).await.ok_or_else(stopping)?;
         admitted.map_err(|full| Refused::new(StatusCode::TOO_MANY_REQUESTS, full.to_string()).retry_after(HOUR))?;
         if let Some(text) = params.first("text") {
-            ahead::record(self, &deletion, text, began).await?;
+            ahead::record(self, &deletion, text).await?;
         }
         Ok(deletion)
     }

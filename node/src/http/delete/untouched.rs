@@ -55,7 +55,7 @@ async fn far_ahead(app: &App, rows: &[&Deletion]) -> Option<Untouched> {
     if ids.is_empty() {
         return ahead::is_doubted_now(app, rows).await.then(|| found(Place::OtherEntries, FAR_AHEAD.to_owned()));
     }
-    Some(found(Place::OtherEntries, format!("{WERE_FAR_AHEAD} {}.", ids.join(", "))))
+    Some(found(Place::OtherEntries, format!("{DOUBTED} {}.", ids.join(", "))))
 }
 
 /// Returns a place if the mesh has had forwarders. They never learn of an erasure, because it would tell them the secret.
@@ -165,9 +165,9 @@ const UNCOVERED: &str = "A text stays in the entries of other tenants, in those 
                          other spellings or encodings, such as Base64 or a search for a part of it.";
 const FAR_AHEAD: &str = "Entries are dated more than a day ahead, or the search for such entries is incomplete. They may keep a text, \
                          above all in an escaped form. Delete it again when their time is less than a day ahead.";
-const WERE_FAR_AHEAD: &str = "When a text was deleted, entries were dated more than a day ahead, or the search for such entries \
-                              was incomplete. They may keep the text, above all in an escaped form. Delete it again when all \
-                              nodes answer and no entries are that far ahead. This concerns";
+const DOUBTED: &str = "When a text was deleted, entries that are dated after the request had it, or the search for them was \
+                       incomplete. They may keep the text. Delete it again when all nodes answer and no entries are dated \
+                       more than a day ahead. This concerns";
 const DIVIDED: &str = "A text that was deleted before the mesh wrote disk format 7 stays where colour codes or the escapes of \
                        rsyslog divide it. Delete it once more under that format.";
 const AUDITED: &str = "The audit trail keeps a text that is the name or address of a client, and what a node has recorded \

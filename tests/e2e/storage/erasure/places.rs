@@ -225,7 +225,7 @@ fn the_status_names_entries_so_far_ahead_that_they_may_keep_a_text() {
     restart_with_clock(&mut mesh.nodes[0], "+60h");
     let has_ended = |status: &str| !status.contains("being erased");
     let status = wait_status(&mesh.nodes[0], has_ended);
-    assert!(!is_erased(&status) && status.contains("were dated more than a day ahead"), "{status}");
+    assert!(!is_erased(&status) && status.contains("When a text was deleted"), "{status}");
     delete(&mesh.nodes[0], "--text - --now --yes", "another text").unwrap();
     assert!(!is_erased(&wait_status(&mesh.nodes[0], has_ended)));
     delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
@@ -233,14 +233,44 @@ fn the_status_names_entries_so_far_ahead_that_they_may_keep_a_text() {
 }
 
 #[test]
-fn an_incomplete_search_for_entries_far_ahead_is_a_doubt_until_a_complete_one() {
+fn later_entries_without_the_text_do_not_keep_a_deletion_in_doubt() {
     let _turn = Weight::Light.turn();
-    let mut mesh = Mesh::start(3, &[]);
-    mesh.nodes[2].kill9();
+    let mesh = delete_without_the_holder_of("harmless");
+    wait_status(&mesh.nodes[0], is_erased);
+}
+
+#[test]
+fn a_text_that_an_absent_node_has_dated_ahead_keeps_its_deletion_in_doubt() {
+    let _turn = Weight::Light.turn();
+    let mesh = delete_without_the_holder_of(&MARKER.replace('-', "%2D"));
+    let status = wait_status(&mesh.nodes[0], |status| !status.contains("being erased"));
+    assert!(!is_erased(&status) && status.contains("When a text was deleted"), "{status}");
     delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
-    wait_status(&mesh.nodes[1], |status| status.contains("When a text was deleted"));
-    mesh.nodes[2].restart();
-    wait_status(&mesh.nodes[1], is_erased);
+    wait_status(&mesh.nodes[0], |status| is_erased(status) && !status.contains("being erased"));
+    assert!(search(mesh.directory(), &MARKER.replace('-', "%2D")).is_empty());
+}
+
+/// Deletes the marker while the only node with `line` is away, and lets it return. Its clock has dated the line five hours ahead,
+/// before more entries than one read returns.
+fn delete_without_the_holder_of(line: &str) -> Mesh {
+    let (mut mesh, ahead) = (Mesh::start(2, &[]), now_nanos() + 5 * HOUR_NANOS);
+    mesh.nodes[0].terminate();
+    restart_with_clock(&mut mesh.nodes[1], "+5h");
+    let lines = (ahead..).zip([line].into_iter().chain(std::iter::repeat_n("later", 20_001)));
+    mesh.client(1).push(&json!({ "app": "shop" }), Vec::from_iter(lines.map(|(at, it)| json!([at.to_string(), it]))));
+    restart_with_clock(&mut mesh.nodes[1], "+0");
+    mesh.nodes[1].kill9();
+    mesh.nodes[0].restart();
+    delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
+    wait_status(&mesh.nodes[0], |status| status.contains("When a text was deleted"));
+    mesh.nodes[1].restart();
+    let (start, end) = (ahead.to_string(), (ahead + 1).to_string());
+    let parameters = [("query", "{app=`shop`}"), ("start", &start), ("end", &end)];
+    eventually(LONG_TIMEOUT, "a complete answer has the line", || {
+        let reply = mesh.client(0).get_with("/loki/api/v1/query_range", &parameters).ok()?;
+        (reply.header("logmesh-complete") == Some("true") && reply.text().contains(line)).then_some(())
+    });
+    mesh
 }
 
 /// Starts nodes that keep records for a day, and upload at once.

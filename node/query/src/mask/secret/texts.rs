@@ -56,7 +56,7 @@ impl Texts {
     }
 
     /// Parses the result of [`Texts::conceal`].
-    pub(in crate::mask) fn read(query: &str) -> Option<Self> {
+    pub(crate) fn read(query: &str) -> Option<Self> {
         let unmarked = query.trim_end_matches(LAYERED).strip_suffix(DECODED);
         let (salt, token) = unmarked.unwrap_or(query).strip_prefix(PREFIX)?.split_once(' ')?;
         let salt = HEXLOWER.decode(salt.as_bytes()).ok()?.try_into().ok()?;
@@ -98,7 +98,7 @@ impl Texts {
         std::iter::from_fn(|| layers.peel().then(|| has_any(&self.layered, layers.text()))).any(|is_found| is_found)
     }
 
-    pub(in crate::mask) fn are_in_labels(&self, labels: &Labels) -> bool {
+    pub(crate) fn are_in_labels(&self, labels: &Labels) -> bool {
         labels.iter().any(|(name, value)| self.are_in(name) || self.are_in(value))
     }
 
