@@ -4,6 +4,7 @@ pub mod expiry;
 pub mod kinds;
 pub mod retention;
 pub mod slots;
+pub mod text_ahead;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -52,7 +52,7 @@ fn case(kind: Kind) -> (&'static str, &'static str) {
         Kind::Expiry => ("expired/a", "restored reported"),
         Kind::Shed => ("placement/shed/a", "reported"),
         Kind::Deletions => ("deletions/a", "refused reported"),
-        Kind::TextAhead => ("text-ahead/a", "restored reported"),
+        Kind::TextAhead => ("text-ahead/a", "reported"),
         Kind::Archive => ("archive/a", "reported"),
         Kind::Unknown => ("later/a", "refused restored reported"),
     }

@@ -21,6 +21,7 @@ use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::rfc3339;
 use logmesh_runtime::policies::kinds::{Kind, Restore};
+use logmesh_runtime::policies::text_ahead::Doubt;
 use logmesh_runtime::snapshot::Snapshot;
 
 pub(super) use self::archived::with_archived;
@@ -30,7 +31,7 @@ use crate::changes::discards;
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) settings: Vec<(MeshSetting, u64)>,
-    /// The policies on which the life of records and deletions depends. New classes keep their numbers.
+    /// The policies on which the life of records and deletions depends, and the doubts about deletions. New classes keep their numbers.
     pub(super) retention_rows: Vec<PolicyRow>,
     /// New terms of classes.
     pub(super) classes: Vec<(String, Terms)>,
@@ -97,11 +98,13 @@ impl Plan {
         }
     }
 
-    fn add_deletions(&mut self, Inputs { present, backup, request, .. }: Inputs<'_>) {
+    fn add_deletions(&mut self, Inputs { present, backup, request, facts }: Inputs<'_>) {
         self.deletions_afterwards = present.deletions.rows().count();
         for row in backup.deletions.rows().filter(|row| has_tenant(request, row)) {
             self.deletions_afterwards += usize::from(present.deletions.row(row.id()).is_none());
             self.deletions.extend(present.deletions.lacks(row).then(|| row.clone()));
+            let doubt = Doubt::read(&backup.policies, row).map(|doubt| Doubt { is_restored: true, ..doubt });
+            self.retention_rows.extend(doubt.map(|doubt| doubt.to_row(&present.policies, row, facts.now)));
         }
         if !self.deletions.is_empty() {
             self.report.changes.push(format!("delete requests and erasures: {} restored", self.deletions.len()));

@@ -52,7 +52,7 @@ kinds! {
     Expiry: "expired/", SETTING, Merged("times of expired hours"), Reported, Allowed, Never;
     Shed: placement::SHED_PREFIX, SETTING, Skipped, Reported, Allowed, Never;
     Deletions: "deletions/", SETTING, Skipped, Reported, Refused, Never;
-    TextAhead: "text-ahead/", SETTING, Merged("warnings about deleted texts"), Reported, Allowed, Never;
+    TextAhead: "text-ahead/", SETTING, Skipped, Reported, Allowed, Never;
     Archive: archive::PREFIX, SETTING, Skipped, Reported, Allowed, Never;
     // A row of a later release.
     Unknown: "", SETTING, Merged("other policies"), Reported, Refused, Never;
@@ -85,7 +85,7 @@ pub struct Declared {
 /// How a kind of policy is restored, with the name of its rows in the report.
 #[derive(Clone, Copy)]
 pub enum Restore {
-    /// It is about the nodes of the old mesh, or is restored with the retention.
+    /// It is about the nodes of the old mesh, or is restored with the retention or the deletions.
     Skipped,
     /// The later change always wins.
     Merged(&'static str),

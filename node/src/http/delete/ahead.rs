@@ -1,42 +1,31 @@
 //! Remembers the deletions of a text that may end before stored entries. A later search cannot tell these from later arrivals.
-//!
-//! Each such deletion has a policy, whose key ends with the id of its erasure. Older releases store it, and do not read it.
 
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
 use logmesh_protocol::deletion::{Deletion, DeletionId};
-use logmesh_protocol::policy::{PolicyRow, PolicyTable};
 use logmesh_query::{Scope, Texts};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::policies::PolicyError;
-use logmesh_runtime::policies::kinds::Kind;
+use logmesh_runtime::policies::text_ahead::Doubt;
 use logmesh_runtime::recorder::EVENTS_TENANT;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::app::App;
 
-/// The value of the policy. One that cannot be read counts as a doubt.
-#[derive(Serialize, Deserialize)]
-struct Doubt {
-    /// The id of a later erasure of the same text. Once it is ordered, only its own doubt counts.
-    repeated_by: Option<String>,
-}
-
 /// Saves the doubt about a new deletion of `text`, if there is one. Lets it settle the doubts about earlier deletions of this text.
 pub(super) async fn record(app: &App, new: &Deletion, text: &str) -> Result<(), PolicyError> {
     if app.queries.may_have_text_after(&scope(new), new).await {
-        let row = PolicyRow::new(key(new), json!(Doubt { repeated_by: None }).to_string());
+        let row = Doubt::default().to_row(&app.policies.table(), new, Clock::timestamp());
         app.policies.change(|_, _| Ok::<_, PolicyError>([row])).await?;
     }
     let deletions = app.mesh.ask(|replica, _| replica.deletions().clone()).await.ok_or(PolicyError::Stopping)?;
     let covered = deletions.of(&new.tenant).filter(|old| new.start <= old.end && Texts::is_for(old, text));
     for old in Vec::from_iter(covered) {
-        if read(&app.policies.table(), old).is_some() {
-            let value = json!(Doubt { repeated_by: Some(new.erasure().id().to_string()) }).to_string();
+        if let Some(doubt) = Doubt::read(&app.policies.table(), old) {
+            let value = json!(Doubt { repeated_by: Some(new.erasure().id().to_string()), ..doubt }).to_string();
             // A failure only keeps the warning.
-            let _ = app.policies.put(&key(old), value, None).await;
+            let _ = app.policies.put(&Doubt::key(old), value, None).await;
         }
     }
     Ok(())
@@ -47,16 +36,16 @@ pub(super) async fn record(app: &App, new: &Deletion, text: &str) -> Result<(), 
 pub(super) async fn doubted(app: &App, ordered: &[&Deletion]) -> Vec<DeletionId> {
     let table = app.policies.table();
     let is_repeated = |id: &String| ordered.iter().any(|row| row.erasure().id().to_string() == *id);
-    let noted = ordered.iter().filter(|row| table.get(&key(row)).is_some()).map(|row| (*row, read(&table, row)));
-    let mut open =
-        Vec::from_iter(noted.filter(|(_, doubt)| !doubt.iter().flat_map(|it| &it.repeated_by).any(is_repeated)));
+    let noted = ordered.iter().filter_map(|row| Some((*row, Doubt::read(&table, row)?)));
+    let mut open = Vec::from_iter(noted.filter(|(_, doubt)| !doubt.repeated_by.iter().any(is_repeated)));
     // The latest request has the fewest entries to read.
     open.sort_by_key(|(row, _)| Reverse(row.end));
     let (began, mut ids) = (Instant::now(), Vec::new());
     for (row, doubt) in open {
-        let may_end = doubt.is_some() && began.elapsed() < SEARCHES_MAX;
+        let may_end = !doubt.is_restored && began.elapsed() < SEARCHES_MAX;
         if may_end && !app.queries.may_have_text_after(&scope(row), row).await {
-            let _ = app.policies.remove(&key(row)).await;
+            let removal = table.remove(&Doubt::key(row));
+            let _ = app.policies.change(|_, _| Ok::<_, PolicyError>(removal)).await;
         } else {
             ids.push(row.id());
         }
@@ -75,14 +64,6 @@ fn scope(row: &Deletion) -> Scope {
     // The tenant's own queries must not make this one fail.
     scope.charged = vec![EVENTS_TENANT.to_owned()];
     scope
-}
-
-fn read(table: &PolicyTable, row: &Deletion) -> Option<Doubt> {
-    serde_json::from_str(table.get(&key(row))?).ok()
-}
-
-fn key(row: &Deletion) -> String {
-    format!("{}{}", Kind::TextAhead.prefix(), row.erasure().id())
 }
 
 /// The time after which a call of the status begins no further search. The other doubts stay.

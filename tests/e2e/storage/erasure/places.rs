@@ -250,6 +250,30 @@ fn a_text_that_an_absent_node_has_dated_ahead_keeps_its_deletion_in_doubt() {
     assert!(search(mesh.directory(), &MARKER.replace('-', "%2D")).is_empty());
 }
 
+#[test]
+fn a_deletion_stays_in_doubt_between_the_parts_of_a_restore() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start(1, &[]);
+    restart_with_clock(&mut mesh.nodes[0], "+3d");
+    let entry = json!([(now_nanos() + 72 * HOUR_NANOS).to_string(), MARKER.replace('-', "%2D")]);
+    mesh.client(0).push(&json!({ "app": "shop" }), vec![entry]);
+    restart_with_clock(&mut mesh.nodes[0], "+0");
+    delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
+    wait_status(&mesh.nodes[0], |status| status.contains("erased; see below"));
+    let backup = mesh.directory().join("backup").display().to_string();
+    mesh.client(0).run(&format!("backup --to {backup}"));
+    let are_doubted = ["--no-records", "--records-only"].map(|part| {
+        let mut other = Mesh::start(1, &[]);
+        restart_with_clock(&mut other.nodes[0], "+60h");
+        other.client(0).run(&format!("restore --from {backup} {part} --yes"));
+        let status = wait_status(&other.nodes[0], |status| !status.contains("being erased"));
+        delete(&other.nodes[0], "--text - --now --yes", MARKER).unwrap();
+        wait_status(&other.nodes[0], is_erased);
+        status.contains("When a text was deleted")
+    });
+    assert_eq!(are_doubted, [true; 2]);
+}
+
 /// Deletes the marker while the only node with `line` is away, and lets it return. Its clock has dated the line five hours ahead,
 /// before more entries than one read returns.
 fn delete_without_the_holder_of(line: &str) -> Mesh {
