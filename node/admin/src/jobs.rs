@@ -2,5 +2,6 @@
 
 pub mod archive;
 mod catch_up;
+pub mod doubts;
 pub mod erasure;
 pub mod quotes;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
-use logmesh_admin::jobs::{archive, quotes};
+use logmesh_admin::jobs::{archive, doubts, quotes};
 use logmesh_net::Incoming;
 use logmesh_query::Local;
 use logmesh_runtime::announce::Seen;
@@ -53,6 +53,7 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     if app.forwarding.is_none() {
         jobs.spawn("coalesce", app.clone(), |app| tasks::coalesce(app).boxed());
         jobs.spawn("cross-checks", app.clone(), |app| app.queries.keep_cross_checks().map(Ok).boxed());
+        jobs.spawn("doubts", app.clone(), |app| doubts::remove_ended(app).boxed());
         jobs.spawn("contacts", app.clone(), |app| contacts::keep(app).boxed());
         jobs.spawn("facts", app.clone(), |app| facts::announce(app).boxed());
         kubernetes::start(app, events::start(app));

@@ -103,6 +103,7 @@ const JOBS: &[&str] = &[
     "costs",
     "cross-checks",
     "disk",
+    "doubts",
     "duties",
     "event-writer",
     "events",

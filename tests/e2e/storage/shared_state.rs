@@ -10,7 +10,7 @@ use logmesh_runtime::snapshot::Snapshot;
 use logmesh_store::{Settings, Store};
 
 use super::erasure::{delete, wait_status};
-use crate::harness::{Client, Mesh, Node, Weight};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Node, Weight, eventually};
 
 #[test]
 fn every_kind_has_its_answers_to_a_join_a_restore_an_erasure_and_an_undo() {
@@ -56,6 +56,22 @@ fn case(kind: Kind) -> (&'static str, &'static str) {
         Kind::Archive => ("archive/a", "reported"),
         Kind::Unknown => ("later/a", "refused restored reported"),
     }
+}
+
+#[test]
+fn a_doubt_is_removed_only_without_its_deletion() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start(2, &[]);
+    delete(&mesh.nodes[0], "--text - --yes", "another text").unwrap();
+    let state = Snapshot::decode(&mesh.client(0).get(SNAPSHOT_PATH).unwrap().body).unwrap();
+    let request = state.deletions.rows().next().unwrap();
+    // No erasure has the id of a request.
+    let [needed, ended] = [request.erasure().id(), request.id()].map(|id| format!("text-ahead/{id}"));
+    perform(&mut mesh.nodes[0], &needed);
+    perform(&mut mesh.nodes[1], &ended);
+    eventually(LONG_TIMEOUT, "only the doubt with a deletion stays", || {
+        (rows(&mesh.client(1), Kind::TextAhead) == format!("{needed} {MARKER}\n")).then_some(())
+    });
 }
 
 fn observe(kind: Kind, steps: &str) -> String {
