@@ -9,6 +9,7 @@ mod chart;
 mod figure;
 mod filling;
 mod sample;
+mod tally;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -158,6 +158,27 @@ fn late_lines_correct_an_old_sample_or_mark_it() {
 }
 
 #[test]
+fn late_lines_mark_a_sample_whose_other_streams_have_expired() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[("LOGMESH_COPIES", "1")]);
+    let admin = mesh.client(0);
+    admin.run(CLASS);
+    admin.run("retention set short --keep 1d --yes");
+    admin.run("retention assign short --selector {app=`old`} --yes");
+    let past = Past::push(&admin);
+    let line = |at: u64| json!([((past.start + at) * SECOND).to_string(), "user=ann-adams"]);
+    admin.push(&json!({ "team": "cart", "app": "old" }), [601, 1803, 1804].map(line));
+    load(&admin, "n", &group("users", "10m", USERS));
+    let before = past.wait_equal(&admin, "gccc");
+    admin.run("retention set short --keep 1h --yes");
+    admin.run("retention apply short --yes");
+    eventually(LONG_TIMEOUT, "the lines have expired", || (past.of_logs(&admin) != before).then_some(()));
+    past.push_late(&admin, "default", 1805);
+    past.push_late(&admin, "other", 605);
+    assert_eq!(past.wait_states(&admin, "gcci")["result"], before);
+}
+
+#[test]
 fn a_new_leader_doubles_no_sample_and_incomplete_ones_are_replaced() {
     let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(2, &[("LOGMESH_RETENTION", "1h"), ("LOGMESH_ALERTS_LATE_MAX", "1s")]);
@@ -221,6 +242,11 @@ impl Past {
         Self { start }
     }
 
+    fn push_late(&self, client: &Client, tenant: &str, second: u64) {
+        let values = json!([[((self.start + second) * SECOND).to_string(), "user=ann-adams"]]);
+        client.push_as(tenant, &json!({ "team": "cart" }), values);
+    }
+
     fn kept(&self, client: &Client, more: &str) -> Value {
         let path = format!("/logmesh/v1/samples?rule=users&start={}.0&end={}.0{more}", self.start, self.start + 2400);
         client.try_json(&path).unwrap_or_default()
@@ -230,10 +256,14 @@ impl Past {
         of_logs(client, USERS, [self.start + 600, self.start + 2400, 600])
     }
 
-    fn wait_equal(&self, client: &Client, wanted: &str) -> Value {
-        let chart = eventually(LONG_TIMEOUT, "the chart is filled", || {
+    fn wait_states(&self, client: &Client, wanted: &str) -> Value {
+        eventually(LONG_TIMEOUT, &format!("the chart has the states {wanted}"), || {
             Some(self.kept(client, "")).filter(|chart| states(chart) == wanted)
-        });
+        })
+    }
+
+    fn wait_equal(&self, client: &Client, wanted: &str) -> Value {
+        let chart = self.wait_states(client, wanted);
         assert_eq!(chart["result"], self.of_logs(client));
         chart["result"].clone()
     }

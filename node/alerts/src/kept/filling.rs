@@ -14,7 +14,7 @@ use logmesh_api::problems::to_the_second;
 use logmesh_logql::{QueryParams, QueryResult};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::Timestamp;
-use logmesh_query::{QueryError, Scope};
+use logmesh_query::{QueryError, Scope, combine};
 use logmesh_runtime::recorder::ALERTS_TENANT;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
@@ -192,13 +192,19 @@ impl Filling<'_> {
         let (stored, _) = keeper.read(figure, numbers.clone(), &[ALERTS_TENANT.to_owned()]).await?;
         let open = Vec::from_iter(numbers.filter(|number| judge.is_open(*number, stored.get(number), &progress)));
         if let (Some(&first), Some(&last)) = (open.first(), open.last()) {
-            let (results, said) = self.evaluate(first..last + 1).await?;
+            // A line that arrives between the two queries must count as late.
+            let (mut tallies, counted) = keeper.tally(figure, first..last + 1, &[ALERTS_TENANT.to_owned()]).await?;
+            let (results, mut said) = self.evaluate(first..last + 1).await?;
+            if !counted.complete {
+                combine(&mut said, counted);
+            }
             if !Arc::ptr_eq(&keeper.deleted.borrow().masks, &judge.masks) {
                 return Err(QueryError::Busy("the deletions have changed".to_owned()));
             }
             let decide = move || {
-                let decide =
-                    |(number, series)| judge.decide(number, stored.get(&number), (series, &said), &mut progress);
+                let decide = |(number, series)| {
+                    judge.decide(number, stored.get(&number), (series, tallies.remove(&number)?, &said), &mut progress)
+                };
                 (Vec::from_iter((first..).zip(results).filter_map(decide)), progress)
             };
             let records;

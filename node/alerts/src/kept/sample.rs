@@ -19,6 +19,7 @@ use logmesh_runtime::recorder::ALERTS_TENANT;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
+use super::tally::Tally;
 use super::{Figure, Keeper};
 use crate::alert::Pairs;
 
@@ -39,6 +40,9 @@ pub(super) struct Sample {
     /// The number of corrections for late lines.
     #[serde(rename = "rev")]
     pub(super) revision: u32,
+    /// The lines just before its query.
+    #[serde(default)]
+    pub(super) tally: Tally,
     /// Labels and values, sorted. JSON has no number for some values, so they are texts.
     #[serde(rename = "all")]
     pub(super) series: Vec<(Pairs, String)>,
@@ -59,7 +63,7 @@ impl Sample {
 
     /// Returns the mark for this sample.
     pub(super) fn mark(&self) -> Self {
-        Self { is_complete: false, is_outdated: true, series: Vec::new(), ..*self }
+        Self { is_complete: false, is_outdated: true, tally: Tally::default(), series: Vec::new(), ..*self }
     }
 
     /// Returns whether a series is missing in `other`, or is lower there by more than the order of additions explains.

@@ -1,6 +1,7 @@
 //! Tells which recording rules keep their samples in the mesh. The mark is a label, so that Grafana, lokitool and older releases
 //! pass it on.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use logmesh_api::alerts::groups::RuleSpec;
@@ -35,6 +36,13 @@ pub(super) fn refuse_mark(labels: &Pairs) -> Checked<()> {
 }
 
 impl Rule {
+    /// Returns the stream selectors of the query, and how far it reads back.
+    pub(crate) fn reads(&self) -> (BTreeSet<String>, Duration) {
+        let ranges = if let Expr::Metric(metric) = &self.expr { ranges(metric) } else { Vec::new() };
+        let reach = ranges.iter().map(|range| range.range.0.saturating_add(range.offset.0)).fold(0, i64::max);
+        (ranges.iter().map(|range| range.log.selector.to_string()).collect(), Duration::from_nanos(reach as u64))
+    }
+
     /// Returns whether the series of the query can have labels.
     pub(crate) fn has_labels(&self) -> bool {
         matches!(&self.expr, Expr::Metric(metric) if has_labels(metric))

@@ -19,6 +19,7 @@ use super::{Failed, Progress};
 use crate::alert::Observed;
 use crate::kept::census::Census;
 use crate::kept::sample::{LINE_BYTES_MAX, Record, Sample};
+use crate::kept::tally::Tally;
 use crate::kept::{Figure, Keeper};
 use crate::rule::{Group, Rule};
 
@@ -102,7 +103,7 @@ impl Judge {
         &self,
         number: i64,
         stored: Option<&Sample>,
-        (series, said): (Vec<Observed>, &Completeness),
+        (series, tally, said): (Vec<Observed>, Tally, &Completeness),
         progress: &mut Progress,
     ) -> Option<Record> {
         if !series.is_empty() {
@@ -127,15 +128,25 @@ impl Judge {
         let is_complete = has_all_logs && said.supports(Claim::Representative);
         let mut series = Vec::from_iter(series.into_iter().map(|one| (one.labels, one.value.to_string())));
         series.sort();
-        let mut new =
-            Sample { version: Sample::VERSION, is_complete, is_outdated: false, made: self.now, revision: 0, series };
+        let mut new = Sample {
+            version: Sample::VERSION,
+            is_complete,
+            is_outdated: false,
+            made: self.now,
+            revision: 0,
+            tally,
+            series,
+        };
         let rival = stored.filter(|old| old.is_complete || !is_complete);
         if self.is_younger(number, rival.unwrap_or(&new), self.settling()) {
             progress.review_from(number);
         }
         let Some(old) = rival else { return self.record(number, &new, is_answered, progress) };
         let is_as_good = has_all_logs && said.complete && old.is_complete == is_complete;
-        let change = compare(old, &new, is_as_good, self.is_younger(number, old, CORRECTED_MAX))?;
+        // The values cannot show late lines if others have expired. Until then, a revision keeps the tally up to date.
+        let has_other_lines = old.is_complete && said.complete && !is_hidden && !old.tally.includes(&new.tally);
+        let change = compare(old, &new, is_as_good, self.is_younger(number, old, CORRECTED_MAX))
+            .or(has_other_lines.then_some(if is_as_good { Change::Revise } else { Change::Mark }))?;
         (new.made, new.revision) = (old.made, old.revision + 1);
         let revised = (change == Change::Revise).then(|| self.record(number, &new, is_answered, progress)).flatten();
         let needs_mark = old.is_complete && !old.is_outdated && progress.arrivals.compares(&hours);
@@ -253,7 +264,15 @@ mod tests {
         let series =
             values.iter().enumerate().map(|(at, value)| ([("n".into(), at.to_string())].into(), (*value).into()));
         let (made, series) = (Timestamp::default(), series.collect());
-        Sample { version: Sample::VERSION, is_complete: true, is_outdated: false, made, revision: 0, series }
+        Sample {
+            version: Sample::VERSION,
+            is_complete: true,
+            is_outdated: false,
+            made,
+            revision: 0,
+            tally: Tally::default(),
+            series,
+        }
     }
 
     #[test]
