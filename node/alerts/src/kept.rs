@@ -105,12 +105,6 @@ impl Keeper {
         }
     }
 
-    /// Returns whether older samples of a figure are still being made from the logs.
-    pub async fn is_filling(&self, duties: &Duties, figure: &Figure) -> bool {
-        let states = duties.states(SOURCE, vec![figure.id.clone()]).await;
-        self.class().is_some() && states.get(&figure.id).is_none_or(|(_, bytes)| !Progress::decode(bytes).is_filled)
-    }
-
     /// Returns the retention class of samples, if an admin has defined it.
     pub fn class(&self) -> Option<Definition> {
         self.policies.retention().definitions.named(CLASS).copied()

@@ -179,6 +179,23 @@ fn late_lines_mark_a_sample_whose_other_streams_have_expired() {
 }
 
 #[test]
+fn late_lines_make_only_their_own_sample_incomplete_while_comparisons_pause() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[("LOGMESH_COPIES", "1")]);
+    let admin = mesh.client(0);
+    admin.run(CLASS);
+    let past = Past::push(&admin);
+    load(&admin, "n", &group("users", "10m", USERS));
+    let before = past.wait_equal(&admin, "gccc");
+    past.push_late(&admin, "default", 1803);
+    eventually(LONG_TIMEOUT, "the line counts", || (past.kept(&admin, "")["result"] != before).then_some(()));
+    past.wait_equal(&admin, "gccc");
+    past.push_late(&admin, "other", 605);
+    past.push_late(&admin, "default", 1804);
+    past.wait_states(&admin, "gcci");
+}
+
+#[test]
 fn a_new_leader_doubles_no_sample_and_incomplete_ones_are_replaced() {
     let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(2, &[("LOGMESH_RETENTION", "1h"), ("LOGMESH_ALERTS_LATE_MAX", "1s")]);

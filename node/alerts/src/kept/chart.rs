@@ -5,14 +5,18 @@ use std::ops::Range;
 use std::time::Duration;
 
 use logmesh_protocol::query::Completeness;
+use logmesh_protocol::segment::Window;
+use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
 use logmesh_query::{QueryError, combine};
 use logmesh_runtime::clock::Clock;
 use serde_json::{Value, json};
+use tokio::time::{Instant, timeout};
 
 use super::sample::Samples;
-use super::{Figure, Keeper};
+use super::{Figure, Keeper, Progress, SOURCE};
 use crate::alert::Pairs;
+use crate::duties::Duties;
 
 /// Selects points.
 pub struct Wanted<'a> {
@@ -48,17 +52,39 @@ pub struct Chart {
     /// The combined value and the number of values, by labels and point.
     series: BTreeMap<Pairs, BTreeMap<usize, (f64, u32)>>,
     bytes: usize,
+    /// Whether older samples are still being made from the logs.
+    is_filling: bool,
+}
+
+/// Finds late lines for the samples whose next comparison is outstanding.
+struct Recount<'a> {
+    figure: &'a Figure,
+    progress: Progress,
+    charged: &'a [String],
+    /// The rest of [`RECOUNT_MAX`].
+    left: Duration,
 }
 
 impl Keeper {
     /// Returns a chart, and whether all stored samples were read. It ends with the newest sample that should be stored by now.
-    pub async fn chart(&self, figure: &Figure, wanted: Wanted<'_>) -> Result<(Chart, Completeness), QueryError> {
+    pub async fn chart(
+        &self,
+        duties: &Duties,
+        figure: &Figure,
+        wanted: Wanted<'_>,
+    ) -> Result<(Chart, Completeness), QueryError> {
         let newest = figure.due(Clock::timestamp().saturating_sub(2 * figure.pace()), self.late_max);
         let (mut chart, mut completeness) = (Chart::new(figure, &wanted, newest)?, Completeness::default());
         let (Range { start: mut next, end }, mut count) = (chart.numbers.clone(), READ_MAX);
+        // A state from after the reads could include corrections that they have missed.
+        let state = duties.states(SOURCE, vec![figure.id.clone()]).await.remove(&figure.id);
+        let progress = state.map(|(_, bytes)| Progress::decode(&bytes)).unwrap_or_default();
+        chart.is_filling = self.class().is_some() && !progress.is_filled;
+        let mut recount = Recount { figure, progress, charged: wanted.charged, left: RECOUNT_MAX };
         while next < end {
             match self.read(figure, next..end.min(next + count), wanted.charged).await {
-                Ok((samples, said)) => {
+                Ok((mut samples, said)) => {
+                    recount.mark(self, &mut samples).await;
                     combine(&mut completeness, said);
                     chart = self.queries.run_blocking(move || chart.with(samples)).await??;
                     next += count;
@@ -68,6 +94,33 @@ impl Keeper {
             }
         }
         Ok((chart, completeness))
+    }
+}
+
+impl Recount<'_> {
+    /// Marks the samples whose hours may have grown, unless their own streams have the same lines as before.
+    async fn mark(&mut self, keeper: &Keeper, samples: &mut Samples) {
+        let figure = self.figure;
+        let reach = figure.group.compiled().await.map_or(figure.interval, |group| group.rules[figure.index].reads().1);
+        let hours = |number| {
+            let [first, last] = [figure.end(number).saturating_sub(reach), figure.time(number)].map(Window::of);
+            SeqSet::from_range(first.0..last.0.saturating_add(1))
+        };
+        let mut behind = Vec::from_iter(samples.iter_mut().map(|(number, sample)| (*number, sample)));
+        behind.retain(|(number, _)| self.progress.is_behind(*number, &hours(*number)));
+        for run in behind.chunk_by_mut(|a, b| a.0 + 1 == b.0) {
+            let (began, numbers) = (Instant::now(), run[0].0..run[0].0 + run.len() as i64);
+            let counted = match self.left.is_zero() {
+                true => None,
+                false => {
+                    timeout(self.left, keeper.tally(figure, numbers, self.charged)).await.ok().and_then(Result::ok)
+                }
+            };
+            self.left = self.left.saturating_sub(began.elapsed());
+            for (number, sample) in run {
+                sample.is_outdated |= counted.as_ref().is_none_or(|(now, _)| !sample.tally.includes(&now[number]));
+            }
+        }
     }
 }
 
@@ -91,7 +144,8 @@ impl Chart {
             .iter()
             .map(|(labels, all)| json!({ "metric": labels, "values": Value::from_iter(all.iter().map(value)) }));
         let step = self.figure.interval.as_secs_f64() * self.width as f64;
-        json!({ "step": step, "points": Value::from_iter(points), "result": Value::from_iter(result) })
+        let (points, result) = (Value::from_iter(points), Value::from_iter(result));
+        json!({ "step": step, "points": points, "result": result, "filling": self.is_filling })
     }
 
     fn new(figure: &Figure, wanted: &Wanted<'_>, newest: i64) -> Result<Self, QueryError> {
@@ -111,6 +165,7 @@ impl Chart {
             complete: vec![None; points as usize],
             series: BTreeMap::new(),
             bytes: 0,
+            is_filling: false,
         })
     }
 
@@ -150,6 +205,8 @@ impl Chart {
 const SAMPLES_MAX: u64 = 600_000;
 /// Maximum points. A longer range gets a longer step.
 const POINTS_MAX: u64 = 1000;
+/// Maximum time in which a chart counts lines. The samples that remain are incomplete.
+const RECOUNT_MAX: Duration = Duration::from_secs(5);
 /// Maximum samples of one query.
 const READ_MAX: i64 = 2048;
 /// Maximum memory for the series of a chart. A larger one is refused.

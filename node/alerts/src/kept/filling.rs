@@ -13,6 +13,7 @@ use std::time::Duration;
 use logmesh_api::problems::to_the_second;
 use logmesh_logql::{QueryParams, QueryResult};
 use logmesh_protocol::query::Completeness;
+use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{QueryError, Scope, combine};
 use logmesh_runtime::recorder::ALERTS_TENANT;
@@ -90,6 +91,11 @@ impl Progress {
             Failed::Store => "the node could not store it",
         };
         Some(format!("the sample of {} is not kept, because {why}", to_the_second(end)))
+    }
+
+    /// Returns whether the `hours` of a sample may have grown since it was compared with them.
+    pub(super) fn is_behind(&self, number: i64, hours: &SeqSet) -> bool {
+        self.arrivals.awaits(hours) || self.arrivals.compares(hours) && self.pass.is_none_or(|next| next <= number)
     }
 
     fn review_from(&mut self, number: i64) {

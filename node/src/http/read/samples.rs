@@ -28,11 +28,11 @@ pub(in super::super) async fn samples(State(app): State<SharedApp>, request: Htt
         Some(_) => return Err(bad_request("parameter combine: must be mean, sum, min or max")),
     };
     let (range, step) = (params.range(Clock::timestamp(), SINCE)?, params.duration("step")?.unwrap_or_default());
-    let (is_filling, time_max) = (keeper.is_filling(&app.alerts.duties, &figure).await, app.config.query.timeout);
-    let reading = keeper.chart(&figure, Wanted { range, step, combine, charged: &request.scope.charged });
+    let time_max = app.config.query.timeout;
+    let reading =
+        keeper.chart(&app.alerts.duties, &figure, Wanted { range, step, combine, charged: &request.scope.charged });
     let (chart, completeness) = timeout(time_max, reading).await.map_err(|_| QueryError::TimedOut(time_max))??;
     let mut fields = app.queries.run_blocking(move || chart.to_json()).await?;
-    fields["filling"] = is_filling.into();
     fields["keep"] = keeper.class().map(|class| show_duration(class.wanted.life())).into();
     request.answer_bare(fields, &completeness)
 }

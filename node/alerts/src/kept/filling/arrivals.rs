@@ -79,6 +79,11 @@ impl Arrivals {
         !self.comparing.intersection(hours).is_empty()
     }
 
+    /// Returns whether a later pass must compare any of these hours, because it has grown or has not ended.
+    pub(super) fn awaits(&self, hours: &SeqSet) -> bool {
+        hours.end() > self.end || !self.waiting.intersection(hours).is_empty()
+    }
+
     /// Leaves these hours to a later pass, as far as the running one should compare them.
     pub(super) fn repeat(&mut self, hours: &SeqSet) {
         self.waiting = self.waiting.union(&self.comparing.intersection(hours));
