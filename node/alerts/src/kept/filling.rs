@@ -146,7 +146,9 @@ impl Filling<'_> {
             let arrivals = std::mem::take(&mut progress.arrivals);
             *progress = Progress { basis, first: newest, pass: Some(oldest), arrivals, ..Progress::default() };
         }
-        if let Some(hour) = judge.census.as_ref().and_then(|census| progress.arrivals.note(census, judge.ignored)) {
+        if let Some(hour) =
+            judge.census.as_ref().and_then(|census| progress.arrivals.note(census, judge.ignored, &judge.retentions))
+        {
             progress.pass_from(judge.figure.number(hour.start()));
         }
         if progress.pass.is_none()

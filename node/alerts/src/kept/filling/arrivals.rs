@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::time::Duration;
 
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::seq_set::SeqSet;
@@ -16,8 +17,8 @@ use crate::kept::census::Census;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Arrivals {
-    /// The first hour and the number of batches of each *span*. A span reaches to the next one, and the last to `end`.
-    spans: Vec<(u32, u64)>,
+    /// For each class, the first hour and the number of batches of each *span*. A span reaches to the next one, and the last to `end`.
+    spans: BTreeMap<u8, Vec<(u32, u64)>>,
     end: u32,
     /// The time of the last census.
     counted: Timestamp,
@@ -31,35 +32,48 @@ pub(super) struct Arrivals {
 
 impl Arrivals {
     /// Takes in a census, without the class `ignored`. Returns the first of the hours that have ended, which a pass must compare now.
-    pub(super) fn note(&mut self, census: &Census, ignored: Option<Class>) -> Option<Window> {
+    /// `retentions` has the classes that the figure reads.
+    pub(super) fn note(
+        &mut self,
+        census: &Census,
+        ignored: Option<Class>,
+        retentions: &BTreeMap<Class, Duration>,
+    ) -> Option<Window> {
         if std::mem::replace(&mut self.counted, census.at) == census.at {
             return None;
         }
-        let (end, mut hours, mut oldest) = (Window::of(census.at).0, Hours::new(), BTreeMap::<_, Vec<_>>::new());
+        let (end, mut classes) = (Window::of(census.at).0, BTreeMap::<Class, Hours>::new());
         for (&(class, Window(hour)), batches) in &census.batches {
             if Some(class) != ignored && hour < end {
-                *hours.entry(hour).or_default() += batches;
-                let oldest = oldest.entry(class).or_default();
-                oldest.extend((oldest.len() <= EDGE_HOURS).then_some(hour));
+                classes.entry(class).or_default().insert(hour, *batches);
             }
         }
-        for (span, (_, known)) in ranges(self.spans.iter().map(|(start, _)| *start), self.end).zip(&self.spans) {
-            if count(&hours, span.clone()) > *known {
-                self.waiting = self.waiting.union(&hours.range(span).map(|(hour, _)| *hour).collect());
+        for (class, hours) in &classes {
+            let grown = self.grown(*class, hours, census.is_complete);
+            if let Some((first, retention)) = grown.iter().next().zip(retentions.get(class)) {
+                let expiry = Window(first).start().saturating_add(*retention);
+                self.compare_at = self.compare_at.min(expiry.saturating_sub(BEFORE_EXPIRY));
             }
+            self.waiting = self.waiting.union(&grown);
         }
         // The missing batches would later count as new ones.
         if !census.is_complete {
             return None;
         }
-        let ended = SeqSet::from_iter(hours.range(self.end..).map(|(hour, _)| *hour));
-        // The newest hours grow most often. In a longer span, the expiry of the oldest would hide the growth of the others.
-        let edges = hours.keys().rev().take(EDGE_HOURS).chain(oldest.values().flatten());
-        let even = hours.keys().step_by(hours.len().div_ceil(EVEN_SPANS).max(1));
-        let starts = BTreeSet::from_iter(edges.chain(even).copied().chain([0]));
-        self.spans = ranges(starts.into_iter(), end).map(|span| (span.start, count(&hours, span))).collect();
+        let ended =
+            SeqSet::from_iter(classes.values().flat_map(|hours| hours.range(self.end..)).map(|(hour, _)| *hour));
+        self.spans = classes.iter().map(|(class, hours)| (class.0, spans(hours, end, classes.len()))).collect();
         (self.end, self.comparing) = (end, self.comparing.union(&ended));
         ended.iter().next().map(Window)
+    }
+
+    /// Returns the hours of a class that may have got batches. In a span that has expired in part, the count cannot show that.
+    fn grown(&self, class: Class, hours: &Hours, is_complete: bool) -> SeqSet {
+        let known = self.spans.get(&class.0).map_or(&[(0, 0)][..], Vec::as_slice);
+        let has_begun_to_expire = |span: &Range<u32>| is_complete && !hours.contains_key(&span.start);
+        let spans = ranges(known.iter().map(|(start, _)| *start), self.end).zip(known);
+        let grown = spans.filter(|(span, (_, known))| count(hours, span.clone()) > *known || has_begun_to_expire(span));
+        grown.flat_map(|(span, _)| hours.range(span)).map(|(hour, _)| *hour).collect()
     }
 
     /// Returns the first of the waiting hours, if a pass may compare them now.
@@ -93,6 +107,14 @@ impl Arrivals {
 /// The number of batches of each hour that has any.
 type Hours = BTreeMap<u32, u64>;
 
+/// Divides the hours of one of several `classes` into spans. The newest hours grow most often, and the oldest expire next.
+fn spans(hours: &Hours, end: u32, classes: usize) -> Vec<(u32, u64)> {
+    let edges = hours.keys().rev().take(EDGE_HOURS).chain(hours.keys().take(EDGE_HOURS + 1));
+    let even = hours.keys().step_by((hours.len() * classes).div_ceil(EVEN_SPANS).max(1));
+    let starts = BTreeSet::from_iter(edges.chain(even).copied().chain([0]));
+    ranges(starts.into_iter(), end).map(|span| (span.start, count(hours, span))).collect()
+}
+
 fn count(hours: &Hours, span: Range<u32>) -> u64 {
     hours.range(span).map(|(_, batches)| batches).sum()
 }
@@ -102,10 +124,12 @@ fn ranges(starts: impl Iterator<Item = u32>, end: u32) -> impl Iterator<Item = R
     std::iter::from_fn(move || Some(starts.next()?..starts.peek().copied().unwrap_or(end)))
 }
 
-/// The newest hours, and the oldest of each class, that have a span of their own.
+/// The newest and the oldest hours of each class that have a span of their own.
 const EDGE_HOURS: usize = 8;
-/// The number of spans into which all other hours are divided. It bounds the state, which is sent at each turn.
+/// The number of spans into which the other hours of all classes are divided. It bounds the state, which is sent at each turn.
 const EVEN_SPANS: usize = 32;
+/// The time before the expiry of a grown hour at which a pause ends.
+const BEFORE_EXPIRY: Duration = Duration::from_mins(30);
 
 #[cfg(test)]
 mod tests {
@@ -121,7 +145,7 @@ mod tests {
     /// Returns the state after the first pass, as another node would read it.
     fn filled() -> Arrivals {
         let mut arrivals = Arrivals::default();
-        assert_eq!(arrivals.note(&census(NOW, &[]), Some(SAMPLES)), Some(Window(NOW - 720)));
+        assert_eq!(arrivals.note(&census(NOW, &[]), Some(SAMPLES), &BTreeMap::new()), Some(Window(NOW - 720)));
         arrivals.finish(Timestamp::MAX);
         let json = serde_json::to_string(&arrivals).unwrap();
         assert!(json.len() < 1000, "{json}");
@@ -131,7 +155,7 @@ mod tests {
     /// Checks how many old hours are compared an hour later, when the oldest has expired.
     fn check(late: &[(Class, u32)], expected: u64) {
         let mut arrivals = filled();
-        assert_eq!(arrivals.note(&census(NOW + 1, late), Some(SAMPLES)), Some(Window(NOW)));
+        assert_eq!(arrivals.note(&census(NOW + 1, late), Some(SAMPLES), &BTreeMap::new()), Some(Window(NOW)));
         assert_eq!((arrivals.comparing.len(), arrivals.waiting.len()), (1, expected), "{late:?}");
         assert!(late.iter().all(|(class, hour)| *class == SAMPLES || arrivals.waiting.contains(*hour)));
         assert_eq!(serde_json::from_slice::<Arrivals>(&serde_json::to_vec(&arrivals).unwrap()).unwrap(), arrivals);
@@ -143,7 +167,8 @@ mod tests {
         check(&[(SAMPLES, NOW - 300)], 0);
         check(&[(Class::DEFAULT, NOW - 3)], 1);
         check(&[(Class::DEFAULT, NOW - 719)], 1);
-        check(&[(Class(2), NOW - 300)], 23);
+        check(&[(Class::DEFAULT, NOW - 300)], 23);
+        check(&[(Class(2), NOW - 300)], 1);
         check(&[(Class(2), NOW - 900)], 1);
     }
 
@@ -151,19 +176,43 @@ mod tests {
     fn a_node_that_was_away_brings_no_new_batches() {
         let (mut arrivals, mut partial) = (filled(), Census { is_complete: false, ..census(NOW + 1, &[]) });
         partial.batches.values_mut().for_each(|batches| *batches /= 2);
-        assert_eq!(arrivals.note(&partial, None), None);
-        assert_eq!(arrivals.note(&census(NOW + 2, &[]), None), Some(Window(NOW)));
+        assert_eq!(arrivals.note(&partial, None, &BTreeMap::new()), None);
+        assert_eq!(arrivals.note(&census(NOW + 2, &[]), None, &BTreeMap::new()), Some(Window(NOW)));
         assert_eq!(arrivals.begin(Timestamp::MAX), None);
     }
 
     #[test]
     fn a_failed_comparison_is_repeated_after_a_pause() {
         let (mut arrivals, [now, later]) = (filled(), [1, 2].map(|hours| Window(NOW + hours).start()));
-        arrivals.note(&census(NOW + 1, &[(Class::DEFAULT, NOW - 3)]), None);
+        arrivals.note(&census(NOW + 1, &[(Class::DEFAULT, NOW - 3)]), None, &BTreeMap::new());
         assert_eq!(arrivals.begin(now), Some(Window(NOW - 3)));
         arrivals.repeat(&SeqSet::from_range(0..NOW));
         arrivals.finish(later);
         assert_eq!([arrivals.begin(now), arrivals.begin(later)], [None, Some(Window(NOW - 3))]);
+    }
+
+    #[test]
+    fn expiry_hides_no_late_batch() {
+        let (mut arrivals, short) = (filled(), [(Class(2), NOW - 300)]);
+        arrivals.note(&census(NOW + 1, &short), None, &BTreeMap::new());
+        arrivals.begin(Timestamp::MAX);
+        arrivals.note(&census(NOW + 2, &[(Class::DEFAULT, NOW - 300)]), None, &BTreeMap::new());
+        assert!(arrivals.waiting.contains(NOW - 300), "a batch of another class has expired in this hour");
+
+        let (mut arrivals, mut shortened) = (filled(), census(NOW + 1, &[(Class::DEFAULT, NOW - 300)]));
+        shortened.batches.retain(|(_, hour), _| hour.0 >= NOW - 301);
+        arrivals.note(&shortened, None, &BTreeMap::new());
+        assert!(arrivals.waiting.contains(NOW - 300), "earlier hours of this span have expired");
+    }
+
+    #[test]
+    fn a_pause_ends_before_late_batches_expire() {
+        let retentions = BTreeMap::from([(Class::DEFAULT, Duration::from_hours(720))]);
+        for (hour, is_compared) in [(NOW - 3, false), (NOW - 719, true)] {
+            let mut arrivals = Arrivals { compare_at: Window(NOW + 3).start(), ..filled() };
+            arrivals.note(&census(NOW + 1, &[(Class::DEFAULT, hour)]), None, &retentions);
+            assert_eq!(arrivals.begin(Window(NOW + 1).start()).is_some(), is_compared);
+        }
     }
 
     const NOW: u32 = 500_000;

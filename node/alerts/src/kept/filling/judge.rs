@@ -35,6 +35,8 @@ pub(super) struct Judge {
     pub(super) census: Option<Arc<Census>>,
     /// The class of samples, unless the logs have it too. New samples must not cause comparisons.
     pub(super) ignored: Option<Class>,
+    /// The retention of each class that the logs may have.
+    pub(super) retentions: BTreeMap<Class, Duration>,
     group: Arc<Group>,
     /// Earlier lines may have expired.
     whole_from: Timestamp,
@@ -60,6 +62,7 @@ impl Judge {
             late_max: keeper.late_max,
             class: class.class,
             ignored: Some(class.class).filter(|class| !retentions.contains_key(class)),
+            retentions,
             census,
             group,
             now,
