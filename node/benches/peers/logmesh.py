@@ -5,7 +5,7 @@ import re
 import subprocess
 import time
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 from urllib.parse import urlencode
 
 from answers import Answer, of_groups, of_lines
@@ -16,10 +16,13 @@ from system import Refused, Server, free_port, wait_until
 # An idle node deletes its write-ahead log within this time, if it has sealed at least this many pushes of 1 MiB.
 CLEANUP_SECONDS = 60
 CLEANUP_PUSHES_MIN = 64
+# About 400 MB of a cluster's pushes.
+UNSEALED_BATCHES_MAX = 4000
 
 
 class Logmesh(Server):
     name = "Logmesh"
+    settings: ClassVar[dict[str, str]] = {"LOGMESH_STORE_SEAL_AFTER_QUIET": "1s", "LOGMESH_LOG": "error"}
     may_be_incomplete = False
     # The reads from files that the last query has explained.
     last_reads = 0
@@ -27,8 +30,7 @@ class Logmesh(Server):
     def __init__(self, binary: Path, data: Path, *options: str) -> None:
         port, self.mesh = free_port(), f"127.0.0.1:{free_port()}"
         addresses = ["--http", f"127.0.0.1:{port}", "--mesh", self.mesh]
-        settings = {"LOGMESH_STORE_SEAL_AFTER_QUIET": "1s", "LOGMESH_LOG": "error"}
-        super().__init__([str(binary), "run", "--data", str(data), *addresses, *options], port, data, settings)
+        super().__init__([str(binary), "run", "--data", str(data), *addresses, *options], port, data, self.settings)
         self.cleanup_deadline = 0.0
         self.wait_ready("/ready")
 
@@ -53,6 +55,13 @@ class Logmesh(Server):
             return bool(0 < segments["batches"] == segments["sealed_batches"])
 
         wait_until("all records are sealed", is_sealed)
+
+    def catch_up(self) -> None:
+        def has_few() -> bool:
+            segments = self.status()["segments"]
+            return bool(segments["batches"] - segments["sealed_batches"] <= UNSEALED_BATCHES_MAX)
+
+        wait_until("most records are sealed", has_few)
 
     def settle_fully(self) -> None:
         def count_waiting() -> int:

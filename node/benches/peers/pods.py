@@ -15,6 +15,7 @@ import sys
 import time
 import tomllib
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
@@ -54,7 +55,7 @@ DAY = 24 * HOUR
 MILLIONS_PER_DAY = 1000
 LINE_BYTES = 230
 # The logs are sent in slices of at most this size. SIGTERM waits for the end of a slice. After any other
-# interruption, the last slice is sent again, so that the store has duplicates.
+# interruption, the last slices are sent again, so that the store has duplicates.
 SLICE_BYTES = 500_000_000
 FREE_BYTES_MIN = 10_000_000_000
 # One pod of this service has 0.04 % of the lines.
@@ -67,29 +68,40 @@ class Cluster(Logs):
     # Whether the last call of `store` has sent anything.
     has_sent = False
 
-    def __init__(self, directory: Path, millions: float, seconds: float) -> None:
+    def __init__(self, directory: Path, millions: float, seconds: float, senders: int = 1) -> None:
         directory.mkdir(parents=True, exist_ok=True)
         self.directory, self.size = directory, round(millions * 1e6 * LINE_BYTES)
         self.step = HOUR if seconds > DAY else 60
-        if not (directory / "end").exists():
-            (directory / "end").write_text(str(int(time.time()) // HOUR * HOUR))
-        self.end = int((directory / "end").read_text())
+        self.end, self.senders = self.kept("end", int(time.time()) // HOUR * HOUR), self.kept("senders", senders)
         self.start = self.end - math.ceil(seconds / self.step) * self.step
         self.values = {"all": '{job="generate"}', "span": f"{self.end - self.start}s", "step": f"{self.step}s"}
 
+    def kept(self, name: str, value: int) -> int:
+        """Returns the value of the first run, so that a later one continues with the same slices."""
+        if not (self.directory / name).exists():
+            (self.directory / name).write_text(str(value))
+        return int((self.directory / name).read_text())
+
     def store(self, binary: Path, system: Server) -> float:
-        """Sends the slices that a system lacks. Returns its CPU seconds for all slices."""
-        progress, count = self.directory / f"{system.name}.json", math.ceil(self.size / SLICE_BYTES)
+        """Sends the slices that a system lacks, `count` from each sender. Returns its CPU seconds for all slices."""
+        progress, count = self.directory / f"{system.name}.json", math.ceil(self.size / SLICE_BYTES / self.senders)
         sent, seconds = json.loads(progress.read_text()) if progress.exists() else (0, 0)
-        borders = [self.start + (self.end - self.start) * at // count for at in range(count + 1)]
+        total = count * self.senders
+        borders = [self.start + (self.end - self.start) * at // total for at in range(total + 1)]
+
+        def send(at: int) -> None:
+            # Seeds that differ by a multiple of 65,536 have the same hosts.
+            options = ["--seed", str(at << 16), "--clients", "1", "--to", system.push_url]
+            generate(binary, "cluster", self.size // total, range(borders[at], borders[at + 1]), *options)
+
         for at in range(sent, count):
             if shutil.disk_usage(self.directory).free < FREE_BYTES_MIN:
                 sys.exit(f"error: the disk is nearly full; {system.name} has {at} of {count} slices")
-            # Seeds that differ by a multiple of 65,536 have the same hosts.
-            options = ["--seed", str(at << 16), "--clients", "1", "--to", system.push_url]
+            system.catch_up()
             signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
             try:
-                generate(binary, "cluster", self.size // count, range(borders[at], borders[at + 1]), *options)
+                with ThreadPoolExecutor(self.senders) as senders:
+                    list(senders.map(send, range(at, total, count)))
                 progress.write_text(json.dumps([at + 1, seconds + system.cpu_seconds()]))
             finally:
                 signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
@@ -119,10 +131,17 @@ def main() -> int:
     parser.add_argument("--quiet", type=float, default=6, help="millions of records in 29 days, or 0")
     parser.add_argument("--mesh", type=float, default=30, help="millions of busy records for a mesh, or 0")
     parser.add_argument("--members", type=int, default=3, help="the size of this mesh, which keeps three copies")
+    parser.add_argument("--senders", type=int, default=1, help="parts of the time that one node gets at once")
+    parser.add_argument("--set", action="append", default=[], metavar="VARIABLE=VALUE", help="a setting of Logmesh")
     parser.add_argument("--publish", action="store_true", help="write the tables and a plot into the manual")
     arguments = parser.parse_args()
     if arguments.publish and (arguments.baseline or not arguments.victorialogs):
         parser.error("--publish needs VictoriaLogs as the only peer")
+    if arguments.publish and (arguments.set or arguments.senders != 1):
+        parser.error("--publish needs the default settings and one sender")
+    if arguments.senders < 1 or not all("=" in setting for setting in arguments.set):
+        parser.error("--senders needs a positive number, and --set a pair such as LOGMESH_MEMORY=2GB")
+    Logmesh.settings.update(setting.split("=", 1) for setting in arguments.set)
     # An exit stops the systems and deletes their files.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     kinds: list[type[Logmesh | VictoriaLogs]] = [Logmesh, VictoriaLogs, Baseline]
@@ -131,7 +150,8 @@ def main() -> int:
     for name, seconds in [("busy", arguments.busy / MILLIONS_PER_DAY * DAY), ("quiet", 29 * DAY)]:
         if millions := getattr(arguments, name):
             with TemporaryDirectory(prefix="cluster-", dir=arguments.directory) as temporary:
-                logs = Cluster((arguments.keep or Path(temporary)) / f"{name}-{millions:g}M", millions, seconds)
+                directory = (arguments.keep or Path(temporary)) / f"{name}-{millions:g}M"
+                logs = Cluster(directory, millions, seconds, arguments.senders)
                 starts: dict[str, Callable[[], Server]] = {
                     kind.name: partial(kind, binary, logs.directory / kind.name) for kind, binary in binaries.items()
                 }

@@ -143,6 +143,9 @@ class Server(System):
         """Like `settle`, but also waits for work that begins minutes after the last push."""
         self.settle()
 
+    def catch_up(self) -> None:
+        """Waits while much work on earlier pushes is outstanding, if the system does not slow its senders down."""
+
     def drop_cached_files(self) -> None:
         for path in self.data.rglob("*"):
             with suppress(OSError), path.open("rb") as file:
