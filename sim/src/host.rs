@@ -96,6 +96,8 @@ pub struct Host {
     dropping: BTreeMap<SegmentId, SeqSet>,
     /// The erased records of the batches that are being sealed, as they were when the seal began.
     sealing: BTreeMap<ExtentId, Vec<(u32, u8)>>,
+    /// Whether a seal takes all the batches that it may take.
+    pub(crate) extends_seals: bool,
     /// Additional time to delete a segment, in nanoseconds.
     pub drop_slowness: u64,
 }
@@ -225,6 +227,7 @@ impl Host {
             persisting: Vec::new(),
             dropping: BTreeMap::new(),
             sealing: BTreeMap::new(),
+            extends_seals: false,
             drop_slowness: 0,
         }
     }
@@ -362,9 +365,10 @@ impl Host {
                 }
                 actions.push(Action::DiskTask(DiskTask::Output(output)));
             }
-            Output::Seal(extent) => {
+            Output::Seal { extent, reach } => {
+                let extent = if self.extends_seals { ExtentId { to: reach, ..extent } } else { extent };
                 self.sealing.insert(extent, self.disk.erased_within(&extent));
-                actions.push(Action::DiskTask(DiskTask::Output(output)));
+                actions.push(Action::DiskTask(DiskTask::Output(Output::Seal { extent, reach })));
             }
             Output::SendBatches { .. }
             | Output::SendExtent { .. }
@@ -440,7 +444,7 @@ impl Host {
                     .map(|stored| stored.into_iter().map(|batch| StoredBatch { from: Some(from), ..batch }).collect());
                 (vec![Input::Adopted { from, extent, batches }], Vec::new())
             }
-            Output::Seal(extent) => (vec![self.seal(extent)], Vec::new()),
+            Output::Seal { extent, .. } => (vec![self.seal(extent)], Vec::new()),
             Output::Erase { segment, seqs, erasures } => (self.erase(segment, &seqs, &erasures), Vec::new()),
             Output::Purge(_) => (vec![Input::Purged { is_done: self.disk.purge() }], Vec::new()),
             Output::LoadLedger(segment) | Output::Verify(segment) if self.disk.fails_reads => {
@@ -479,7 +483,7 @@ impl Host {
     pub fn coalesce_before(&mut self, work: &DiskTask) -> Option<Input> {
         let segment = match work {
             DiskTask::Output(Output::Verify(segment) | Output::Erase { segment, .. }) => *segment,
-            DiskTask::Output(Output::SendExtent { extent, .. } | Output::Seal(extent)) => extent.segment,
+            DiskTask::Output(Output::SendExtent { extent, .. } | Output::Seal { extent, .. }) => extent.segment,
             DiskTask::Output(_) | DiskTask::Group(_) | DiskTask::Frames(..) => return None,
         };
         self.replica.as_ref()?.may_coalesce().then(|| self.disk.coalesce(segment))?.map(Input::Coalesced)

@@ -262,6 +262,7 @@ impl World {
         let config = Config { zone, weight, versions, ..self.spec.config.clone() };
         let mut host = Host::new(node(index), config, spec);
         host.clock = Clock::beginning(self.spec.start_offset);
+        host.extends_seals = EXTENDING_SEEDS.contains(&self.spec.seed) && index % 3 != 1;
         self.hosts.push(host);
         self.network.add(spec.zone, spec.bytes_per_second);
         self.gossip.add(spec.is_founder);
@@ -583,3 +584,5 @@ fn slot_of(id: NodeId) -> u16 {
 
 /// Simulation time at the start.
 const BEGINNING: u64 = 1_000_000_000;
+/// The seeds in which most hosts seal as many batches at once as they may. Other seeds keep their simulations.
+const EXTENDING_SEEDS: std::ops::Range<u64> = 10_003_000_000_000..20_000_000_000_000;

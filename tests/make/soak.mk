@@ -78,7 +78,7 @@ soak-queries: setup-tests ## run millions of random queries
 
 # Seeds from 10000000000000 on have all kinds of faults. The other tests draw their own seeds, unless .ci/run sets them.
 soak-random: test-all ## run all tests and 300 simulations with new seeds
-	$(TARGET)/debug/logmesh-sim fuzz --seeds 300 --from $$((10002000000000 + $$(date +%s) * 300))
+	$(TARGET)/debug/logmesh-sim fuzz --seeds 300 --from $$((10003000000000 + $$(date +%s) * 300))
 
 soak-ranking: example-ranking ## run the example at its full size
 

@@ -161,7 +161,7 @@ impl Performer {
             }
             Output::StoreFrames { from, frames } => self.store_frames(from, frames),
             Output::Adopt { from, extent, bytes } => self.adopt(from, extent, bytes),
-            Output::Seal(extent) => self.seal(extent),
+            Output::Seal { extent, reach } => self.seal(extent, reach),
             Output::LoadLedger(segment) => self.load_ledger(segment),
             Output::Verify(segment) => self.verify(segment),
             Output::Quarantine { segment, seqs } => self.quarantine(segment, seqs),
@@ -285,10 +285,10 @@ impl Performer {
         });
     }
 
-    fn seal(&self, extent: ExtentId) {
+    fn seal(&self, extent: ExtentId, reach: u32) {
         let backlog = self.backlog.clone();
         self.beside(&self.seals, move |store, _| {
-            let sealed = store.seal_at(backlog.begin(Instant::now()), &extent.segment, extent.from..extent.to);
+            let sealed = store.seal_at(backlog.begin(Instant::now()), extent, reach);
             backlog.end(Instant::now());
             let sealed = match sealed {
                 Ok(sealed) => Some((sealed.id, sealed.bytes)),

@@ -1,26 +1,31 @@
 //! Coalescing: seals neighbouring extents with many streams again as one, so that the rows of a stream lie together.
 //!
-//! It is optional. It never changes a batch, and gives way to every other change of its extents.
+//! It is optional. It never changes a batch, and gives way to every other change of its extents. If sealing is far enough behind, as in a
+//! burst or an import, the first seal already has this size.
 
+use logmesh_base::batch::Batch;
+use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
+use parking_lot::Mutex;
 use rocksdb::WriteBatch;
 
 use crate::cores;
 use crate::db::{Db, View};
 use crate::error::{ReadError, SealError, WriteError};
-use crate::extent::{Extent, Sealed, encode_checked};
+use crate::extent::{Extent, Filed, Sealed, encode_checked};
 use crate::held::Held;
 use crate::keys::{Family, scattered_key};
-use crate::seal::{Change, Expected, Source};
+use crate::seal::{Change, Expected, Priority, Source};
 
 impl Db {
     /// Coalesces some extents of the newest segment that is due. Returns the new extent, or `None` if no segment is due.
     pub(crate) fn coalesce(&self) -> Result<Option<ExtentId>, WriteError> {
         while self.disk.failure().is_none() && self.disk.has_reserve() {
+            let Some(_turn) = self.coalescing.iter().find_map(Mutex::try_lock) else { break };
             let Some((view, segment, mark)) = self.due_to_coalesce() else { break };
             // The view lasts until the write, so a purge waits for a copy of records that were erased in the meantime.
             let prepared = cores::at_low_priority(|| prepare(&view, &segment));
-            let write = |(change, sealed): (Change, Sealed)| change.write(self, &sealed).map(|()| change.id);
+            let write = |(change, sealed): (Change, Sealed)| change.write(self, &sealed).map(|extent| extent.id);
             match prepared.and_then(|prepared| prepared.map(write).transpose()) {
                 Ok(Some(id)) => {
                     self.scattered.lock().begun = Some(segment);
@@ -35,6 +40,23 @@ impl Db {
             self.unmark(&segment, mark)?;
         }
         Ok(None)
+    }
+
+    /// Seals `id` together with further batches before `reach`. Returns `None` if it should be sealed alone, which also shows the
+    /// cause of an error.
+    pub(crate) fn seal_coalesced(
+        &self,
+        id: ExtentId,
+        reach: u32,
+        priority: Priority,
+    ) -> Option<Result<Extent, SealError>> {
+        let id = ExtentId { to: coalesced_end(&self.view(), id, reach)?, ..id };
+        let _turn = self.coalescing.iter().find_map(Mutex::try_lock)?;
+        let source = Source::read(&self.view(), &id, false).ok()?;
+        let rows = source.batches.iter().map(|bytes| Some(Batch::decode(bytes).ok()?.record_count()));
+        rows.sum::<Option<u64>>().filter(|rows| rows * ROW_BYTES <= self.settings.coalesced_bytes_max)?;
+        let (change, sealed) = source.encode(self, id, priority).ok()?;
+        (sealed.bytes() <= RESULT_BYTES_MAX).then(|| change.write(self, &sealed))
     }
 
     /// Returns a marked segment that is quiet and has no tail, or is dropped, with the number of its mark.
@@ -68,22 +90,48 @@ pub(crate) fn prepare(view: &View<'_>, segment: &SegmentId) -> Result<Option<(Ch
     Ok(fits.then_some((Change { id, entries, expected: Expected::Extents(group) }, sealed)))
 }
 
-/// Returns the extents of a segment, each with the largest share that it takes of a limit.
+/// Returns the end of a coalesced extent that begins like `id`, if the batches before `reach` nearly fill one. The previous extent
+/// predicts their streams and their compression.
+fn coalesced_end(view: &View<'_>, id: ExtentId, reach: u32) -> Option<u32> {
+    let before = id.from.checked_sub(1).filter(|_| reach > id.to)?;
+    let Held::Extent(previous, entries) = view.held_at(&id.segment, before).ok()?? else { return None };
+    let filed = view.extent(&previous).ok().filter(|filed| view.db.is_scattered(&filed.header))?;
+    let room = raw_bytes(&entries) as f64 / weigh(view, &filed, &entries).ok()?.1 * PREDICTED_SHARE;
+    let (mut end, mut bytes) = (id.from, 0.0);
+    for held in view.held_within(&id.segment, id.from..reach).ok()? {
+        let Held::Batch(seq, entry) = held else { break };
+        let sum = bytes + raw_bytes(&[entry]) as f64;
+        if sum > room {
+            break;
+        }
+        (end, bytes) = (seq + 1, sum);
+    }
+    (end > id.to && bytes * GROWTH_MIN >= room).then_some(end)
+}
+
 fn weighed(view: &View<'_>, segment: &SegmentId) -> Result<Vec<(Extent, f64)>, ReadError> {
-    let (raw_max, mut extents) = (view.db.settings.coalesced_bytes_max, Vec::new());
+    let mut extents = Vec::new();
     for held in view.held(segment)? {
         let Held::Extent(id, entries) = held else { continue };
-        let filed = view.extent(&id)?;
-        let (extent, header) = (filed.describe()?, &filed.header);
-        let sizes = [
-            (entries.iter().map(|entry| u64::from(entry.raw_bytes) + NOTE_BYTES).sum(), raw_max),
-            (header.blocks.iter().map(|block| block.row_count() as u64 * ROW_BYTES).sum(), raw_max),
-            (header.tenants.iter().map(|tenant| tenant.streams.len() as u64).sum(), STREAMS_MAX),
-            (extent.bytes, STORED_BYTES_MAX),
-        ];
-        extents.push((extent, sizes.map(|(size, most)| size as f64 / most as f64).into_iter().fold(0.0, f64::max)));
+        extents.push(weigh(view, &view.extent(&id)?, &entries)?);
     }
     Ok(extents)
+}
+
+/// Returns an extent with the largest share that it takes of a limit.
+fn weigh(view: &View<'_>, filed: &Filed, entries: &[LedgerEntry]) -> Result<(Extent, f64), ReadError> {
+    let (extent, header, raw_max) = (filed.describe()?, &filed.header, view.db.settings.coalesced_bytes_max);
+    let sizes = [
+        (raw_bytes(entries), raw_max),
+        (header.blocks.iter().map(|block| block.row_count() as u64 * ROW_BYTES).sum(), raw_max),
+        (header.tenants.iter().map(|tenant| tenant.streams.len() as u64).sum(), STREAMS_MAX),
+        (extent.bytes, STORED_BYTES_MAX),
+    ];
+    Ok((extent, sizes.map(|(size, most)| size as f64 / most as f64).into_iter().fold(0.0, f64::max)))
+}
+
+fn raw_bytes(entries: &[LedgerEntry]) -> u64 {
+    entries.iter().map(|entry| u64::from(entry.raw_bytes) + NOTE_BYTES).sum()
 }
 
 /// Returns the first neighbours that fit into the limits together. The largest must grow by half, so that late records
@@ -98,10 +146,14 @@ fn first_group(extents: &[(Extent, f64)]) -> Option<Vec<Extent>> {
             (sum, largest) = (sum + weight, weight.max(largest));
             group.push(*extent);
         }
-        (sum > 1.5 * largest).then_some(group)
+        (sum > GROWTH_MIN * largest).then_some(group)
     })
 }
 
+/// The factor by which coalescing must enlarge an extent.
+const GROWTH_MIN: f64 = 1.5;
+/// The share of the limits that a predicted extent may take, so that slightly shorter lines still fit.
+const PREDICTED_SHARE: f64 = 0.99;
 /// Maximum stored size of the extents of a group.
 const STORED_BYTES_MAX: u64 = 12 << 20;
 /// Maximum stored size of the result, which must fit into the queue for a peer.

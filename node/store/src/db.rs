@@ -64,6 +64,8 @@ pub(crate) struct Db {
     pub(crate) unsummarized: Mutex<Unsummarized>,
     pub(crate) unindexed: Mutex<Unindexed>,
     pub(crate) scattered: Mutex<Scattered>,
+    /// One of these is locked while an extent is coalesced.
+    pub(crate) coalescing: Vec<Mutex<()>>,
     /// Locked while window indexes are built.
     pub(crate) indexing: Mutex<()>,
     pub(crate) disk: DiskGauge,

@@ -99,6 +99,7 @@ fn open_database(
         unsummarized: Mutex::default(),
         unindexed: Mutex::default(),
         scattered: Mutex::default(),
+        coalescing: (0..settings.coalesced_at_once).map(|_| Mutex::new(())).collect(),
         indexing: Mutex::new(()),
         counters: Counters::default(),
         changing: Mutex::new(()),

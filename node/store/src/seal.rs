@@ -2,12 +2,10 @@
 //!
 //! Before anything is removed, the new extent is decoded in memory and must reproduce each batch byte for byte.
 
-use std::ops::Range;
-
 use logmesh_base::batch::id_of;
 use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::LedgerEntry;
-use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::segment::ExtentId;
 use logmesh_base::seq_set::SeqSet;
 use rocksdb::WriteBatch;
 
@@ -33,9 +31,8 @@ pub enum Priority {
     Low,
 }
 
-/// Seals the batches `range` of `segment`.
-pub(crate) fn seal(db: &Db, segment: &SegmentId, range: Range<u32>, priority: Priority) -> Result<Extent, SealError> {
-    let id = ExtentId { segment: *segment, from: range.start, to: range.end };
+/// Seals the batches of `id`.
+pub(crate) fn seal(db: &Db, id: ExtentId, priority: Priority) -> Result<Extent, SealError> {
     // The check of the extent hashes all batches. They are hashed before, too, only to find the cause of a failure.
     let sealed = Source::read(&db.view(), &id, false).and_then(|source| source.seal(db, id, priority));
     sealed.map_err(|error| match error {
@@ -79,6 +76,12 @@ impl Source {
 
     /// Writes the batches as the extent `id`.
     pub(crate) fn seal(self, db: &Db, id: ExtentId, priority: Priority) -> Result<Extent, SealError> {
+        let (change, sealed) = self.encode(db, id, priority)?;
+        change.write(db, &sealed)
+    }
+
+    /// Returns the checked extent `id`, and the change that writes it.
+    pub(crate) fn encode(self, db: &Db, id: ExtentId, priority: Priority) -> Result<(Change, Sealed), SealError> {
         if !db.disk.may_use_reserve(self.raw_bytes()) {
             return Err(SealError::DiskFull);
         }
@@ -95,9 +98,7 @@ impl Source {
             Priority::Normal => cores::on_core(work),
             Priority::Low => cores::at_low_priority(work),
         }?;
-        let described = sealed.describe().map_err(SealError::encoding)?;
-        Change { id, entries, expected: Expected::Batches }.write(db, &sealed)?;
-        Ok(described)
+        Ok((Change { id, entries, expected: Expected::Batches }, sealed))
     }
 
     fn raw_bytes(&self) -> u64 {
@@ -141,7 +142,8 @@ pub(crate) enum Expected {
 impl Change {
     /// Writes the extent. Its last step is an atomic write, which makes the extent visible to readers and removes the
     /// data that it replaces. Fails if the range has changed in the meantime.
-    pub(crate) fn write(&self, db: &Db, sealed: &Sealed) -> Result<(), SealError> {
+    pub(crate) fn write(&self, db: &Db, sealed: &Sealed) -> Result<Extent, SealError> {
+        let described = sealed.describe().map_err(SealError::encoding)?;
         // An adopted extent can have a newer format than those that this store seals.
         db.raise_format(sealed.header.format)?;
         let _filing = db.filing.read();
@@ -158,7 +160,7 @@ impl Change {
         if matches!(written, Err(SealError::Changed | SealError::Read(_))) && place.home == Home::File {
             db.delete_file(&Contents::of(place).bounds());
         }
-        written
+        written.map(|()| described)
     }
 
     fn place(&self, db: &Db, sealed: &Sealed) -> Place {
@@ -262,11 +264,16 @@ impl Change {
 impl Db {
     /// Lets the segment of a new extent with many streams be [coalesced](crate::coalesce).
     fn mark_if_scattered(&self, header: &Header, batch: &mut WriteBatch) {
-        let has_many = header.tenants.iter().any(|tenant| tenant.streams.len() >= self.settings.index_streams_min);
-        if has_many && self.settings.coalesced_bytes_max > 0 && self.format.has_taken(DiskFormat::Seven) {
+        if self.is_scattered(header) {
             batch.put_cf(self.family(Family::Settings), scattered_key(&header.id.segment), [SETTING_VERSION]);
             self.scattered.lock().marks.insert(header.id.segment, self.next_generation());
         }
+    }
+
+    /// Whether an extent has so many streams that this store coalesces it with its neighbours.
+    pub(crate) fn is_scattered(&self, header: &Header) -> bool {
+        let has_many = header.tenants.iter().any(|tenant| tenant.streams.len() >= self.settings.index_streams_min);
+        has_many && self.settings.coalesced_bytes_max > 0 && self.format.has_taken(DiskFormat::Seven)
     }
 
     /// Writes the tail's buffer to disk if it has grown. This is cheapest right after a seal, because RocksDB does not

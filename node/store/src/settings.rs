@@ -45,6 +45,8 @@ pub struct Settings {
     pub index_bytes_max: usize,
     /// Maximum size of the batches whose extents are coalesced into one. That takes about twice as much memory.
     pub coalesced_bytes_max: u64,
+    /// Maximum extents that are coalesced at a time. Further seals have their ordinary size.
+    pub coalesced_at_once: usize,
     /// Size of the tail's write buffer. Should be at least four times the compressed size at which segments are sealed
     /// (measured).
     pub tail_memtable_bytes: usize,
@@ -76,6 +78,7 @@ impl Settings {
             foreign_header_cache_bytes: scaled(usual.foreign_header_cache_bytes),
             index_bytes_max: scaled(usual.index_bytes_max),
             coalesced_bytes_max: usual.coalesced_bytes_max.min(bytes as u64 / 2),
+            coalesced_at_once: if bytes as u64 >= 3 * usual.coalesced_bytes_max { usual.coalesced_at_once } else { 1 },
             // A larger buffer would need more free disk space before RocksDB resumes after a full disk.
             tail_memtable_bytes: scaled(usual.tail_memtable_bytes).min(usual.tail_memtable_bytes),
             ..usual
@@ -102,6 +105,7 @@ impl Default for Settings {
             index_bytes_max: 32 << 20,
             // Erasures can make batches a little larger.
             coalesced_bytes_max: EXTENT_RAW_BYTES_MAX - (1 << 20),
+            coalesced_at_once: 2,
             tail_memtable_bytes: 32 << 20,
             wal_bytes_max: 256 << 20,
             open_files_max: 512,

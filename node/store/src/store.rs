@@ -147,12 +147,12 @@ impl Store {
     /// Seals the batches `range` of `segment` into one extent, which replaces all extents within the range. The store
     /// must have all these batches. Takes about 8 ms of CPU time per MiB.
     pub fn seal(&self, segment: &SegmentId, range: Range<u32>) -> Result<Extent, SealError> {
-        self.seal_at(Priority::Normal, segment, range)
+        seal(self.db(), ExtentId { segment: *segment, from: range.start, to: range.end }, Priority::Normal)
     }
 
-    /// Like [`Store::seal`], at this priority.
-    pub fn seal_at(&self, priority: Priority, segment: &SegmentId, range: Range<u32>) -> Result<Extent, SealError> {
-        seal(self.db(), segment, range, priority)
+    /// Like [`Store::seal`], at this priority. The extent may get further batches before `reach`, if that spares their coalescing.
+    pub fn seal_at(&self, priority: Priority, id: ExtentId, reach: u32) -> Result<Extent, SealError> {
+        self.db().seal_coalesced(id, reach, priority).unwrap_or_else(|| seal(self.db(), id, priority))
     }
 
     /// Removes the covered records from the batches `seqs` of `segment` and from the other batches of their extents. The

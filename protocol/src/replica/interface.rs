@@ -273,7 +273,12 @@ pub enum Output {
         bytes: Bytes,
     },
     /// Seal an extent. The answer is [`Input::Sealed`].
-    Seal(ExtentId),
+    Seal {
+        /// The batches that it must have.
+        extent: ExtentId,
+        /// The end of the unsealed batches that follow them. The store may include these, too.
+        reach: u32,
+    },
     /// Load the ledger of a segment. The answer is [`Input::LedgerLoaded`].
     LoadLedger(SegmentId),
     /// Read all stored batches of a segment and check their hashes. The answer is [`Input::Verified`].

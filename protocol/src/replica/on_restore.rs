@@ -61,7 +61,7 @@ mod tests {
         let batch = StoredBatch { segment, seq: 0, entry, from: Some(segment.origin()) };
         replica.handle_input(now, input(ExtentId { segment, from: 0, to: 1 }, vec![batch]));
         assert_eq!(replica.batches_of(&segment).len(), 1);
-        std::iter::from_fn(|| replica.poll_output()).any(|output| matches!(output, Output::Seal(_)))
+        std::iter::from_fn(|| replica.poll_output()).any(|output| matches!(output, Output::Seal { .. }))
     }
 
     #[test]

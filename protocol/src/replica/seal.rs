@@ -81,14 +81,14 @@ impl Seals {
             if self.is_behind() || self.not_before > scope.context.now.instant {
                 return;
             }
-            if let Some(extent) = self.due_extent(scope.facts(), receiving, id) {
+            if let Some(seal) = self.due_seal(scope.facts(), receiving, id) {
                 self.sealing.insert(id);
-                scope.context.output(Output::Seal(extent));
+                scope.context.output(seal);
             }
         }
     }
 
-    fn due_extent(&mut self, facts: Facts<'_>, receiving: &Receiving, id: SegmentId) -> Option<ExtentId> {
+    fn due_seal(&mut self, facts: Facts<'_>, receiving: &Receiving, id: SegmentId) -> Option<Output> {
         let (segment, context) = (facts.segments.find(&id)?, facts.context);
         let (seal_after, seal_bytes) = (context.config.seal_after, context.config.seal_bytes);
         if segment.sealed.is_superset(&segment.held) && !self.full.contains(&id) {
@@ -124,7 +124,7 @@ impl Seals {
         while to - run.start > 1 && segment.raw_of(&SeqSet::from_range(run.start..to)) > bytes_max {
             to = run.start + (to - run.start) / 2;
         }
-        Some(ExtentId { segment: id, from: run.start, to })
+        Some(Output::Seal { extent: ExtentId { segment: id, from: run.start, to }, reach: run.end })
     }
 
     /// Tells whether a large tail has waited long enough for an extent. During a burst, the origin seals more slowly than
@@ -203,7 +203,7 @@ fn offer(scope: &mut Scope<'_>, extent: ExtentId, bytes: u64) {
     }
 }
 
-/// Maximum raw bytes of an extent that has several batches. An extent must fit into a frame even if it does not
+/// Maximum raw bytes of several batches that the store must seal together. They fit into a frame even if they do not
 /// compress.
 const EXTENT_RAW_BYTES_MAX: u64 = 16 << 20;
 /// A smaller tail is searched about as fast as an extent. A guess.

@@ -324,7 +324,8 @@ settings! {
     /// the receiver sets the pace, and a node that falls behind with pushes slows them to 12 MiB per second.
     "replication.repair_bytes_per_second": own.repair_bytes_per_second as size in "64KiB"..="1TiB";
     /// Amount of new records that is compressed together, before compression. More compresses better and takes
-    /// more memory. A node compresses at most 16 MiB together, so larger values only delay compression.
+    /// more memory. With hundreds of streams, 64MiB spares them a second compression, but makes searches of the
+    /// newest records slower. With few streams, values above 16MiB only delay compression.
     "store.seal_bytes": own.seal_bytes as size in "64KiB"..="128MiB";
     /// New records are also compressed when no others have arrived for this time. If it is a minute or longer, less than
     /// 64 KiB wait for the end of their hour.

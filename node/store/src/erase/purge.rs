@@ -100,7 +100,7 @@ impl Purge<'_> {
     fn reseal_rest(&self, pack: Pack) -> Result<(), PurgeError> {
         let (left, _) = self.db.view().packed(pack)?;
         for id in left.into_iter().map(|place| place.id) {
-            match seal(self.db, &id.segment, id.from..id.to, Priority::Low) {
+            match seal(self.db, id, Priority::Low) {
                 Err(SealError::Damaged(seqs)) => return Err(PurgeError::Damaged(id.segment, seqs)),
                 sealed => _ = sealed?,
             }

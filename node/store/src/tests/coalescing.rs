@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use logmesh_base::condition::Condition;
 use logmesh_base::format::DiskFormat;
+use logmesh_base::segment::ExtentId;
 use logmesh_base::selection::Required;
 use logmesh_base::seq_set::SeqSet;
 
@@ -12,7 +13,7 @@ use super::world::{ALWAYS, BatchRows, World, at, segment, texts};
 use crate::coalesce::prepare;
 use crate::damage::{Target, flip};
 use crate::keys::{Family, extent_key};
-use crate::{FreeSpace, ScanRequest, SealError, Settings, Verified};
+use crate::{FreeSpace, Priority, ScanRequest, SealError, Settings, Verified};
 
 #[test]
 fn extents_are_coalesced_within_the_limit_also_after_a_restart() {
@@ -40,6 +41,30 @@ fn few_streams_an_older_format_a_tail_a_full_disk_and_damage_keep_the_extents() 
     for (world, waiting) in [(few, 0), (old, 0), (with_tail, 1), (full.reopen().0, 1), (damaged, 0)] {
         assert_eq!((settle(&world).len(), world.store.stats().uncoalesced_segments), (7, waiting));
     }
+}
+
+#[test]
+fn a_backlog_of_many_streams_is_coalesced_by_its_first_seal() {
+    let world = with_backlog(filled(DiskFormat::Seven, 200), 200);
+    let (frames, rows) = (world.frames(&segment(0), 0..14), all_rows(&world));
+    assert_eq!([(7, 14), (10, 12), (11, 14)].map(|(from, reach)| seal_from(&world, from, reach)), [10, 11, 14]);
+    let world = world.reopen().0;
+    assert_eq!((world.frames(&segment(0), 0..14), all_rows(&world)), (frames, rows));
+    assert_eq!(settle(&world), [3, 6, 7, 10, 11, 14]);
+}
+
+#[test]
+fn few_streams_an_older_format_and_too_little_memory_keep_a_seal_small() {
+    let mut busy = with_backlog(filled(DiskFormat::Seven, 200), 200);
+    busy.settings.coalesced_at_once = 0;
+    let short_lines = filled(DiskFormat::Seven, 200);
+    for seq in 7..14 {
+        let rows = (0..1_000).map(|row| (0, at(row), Vec::new(), String::new()));
+        short_lines.append(&segment(0), seq, &[BatchRows { tenant: "default", chunks: vec![rows.collect()] }]);
+    }
+    let (few, old) = (filled(DiskFormat::Seven, 9), filled(DiskFormat::Six, 200));
+    let worlds = [with_backlog(few, 200), with_backlog(old, 200), busy.reopen().0, short_lines];
+    assert_eq!(worlds.map(|world| seal_from(&world, 7, 14)), [8; 4]);
 }
 
 #[test]
@@ -89,15 +114,26 @@ fn filled(format: DiskFormat, streams: u8) -> World {
     let world = World::with(Settings { disk_reserve_bytes: 0, index_streams_min: 10, ..sizes });
     world.store.raise_format(format).unwrap();
     for seq in 0..7 {
-        let row = |stream| (stream, at(i64::from(seq)), Vec::new(), format!("line {stream} of batch {seq}"));
-        world.append(
-            &segment(0),
-            seq,
-            &[BatchRows { tenant: "default", chunks: vec![(0..streams).map(row).collect()] }],
-        );
+        append(&world, seq, streams);
         world.store.seal(&segment(0), seq..seq + 1).unwrap();
     }
     world
+}
+
+/// Adds seven unsealed batches.
+fn with_backlog(world: World, streams: u8) -> World {
+    (7..14).for_each(|seq| append(&world, seq, streams));
+    world
+}
+
+fn append(world: &World, seq: u32, streams: u8) {
+    let row = |stream| (stream, at(i64::from(seq)), Vec::new(), format!("line {stream} of batch {seq:x}"));
+    world.append(&segment(0), seq, &[BatchRows { tenant: "default", chunks: vec![(0..streams).map(row).collect()] }]);
+}
+
+/// Orders the seal of one batch, and returns the end of its extent.
+fn seal_from(world: &World, from: u32, reach: u32) -> u32 {
+    world.store.seal_at(Priority::Normal, ExtentId { segment: segment(0), from, to: from + 1 }, reach).unwrap().id.to
 }
 
 /// Does all background work, and returns the end of each extent of the first segment.
