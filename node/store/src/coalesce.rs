@@ -50,9 +50,11 @@ impl Db {
         reach: u32,
         priority: Priority,
     ) -> Option<Result<Extent, SealError>> {
-        let id = ExtentId { to: coalesced_end(&self.view(), id, reach)?, ..id };
+        // A purge waits for this view, so it must last until the write.
+        let view = self.view();
+        let id = ExtentId { to: coalesced_end(&view, id, reach)?, ..id };
         let _turn = self.coalescing.iter().find_map(Mutex::try_lock)?;
-        let source = Source::read(&self.view(), &id, false).ok()?;
+        let source = Source::read(&view, &id, false).ok()?;
         let rows = source.batches.iter().map(|bytes| Some(Batch::decode(bytes).ok()?.record_count()));
         rows.sum::<Option<u64>>().filter(|rows| rows * ROW_BYTES <= self.settings.coalesced_bytes_max)?;
         let (change, sealed) = source.encode(self, id, priority).ok()?;
