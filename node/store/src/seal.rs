@@ -270,7 +270,7 @@ impl Db {
         }
     }
 
-    /// Whether an extent has so many streams that this store coalesces it with its neighbours.
+    /// Returns whether coalescing is enabled, and a tenant has at least `index_streams_min` streams in the extent.
     pub(crate) fn is_scattered(&self, header: &Header) -> bool {
         let has_many = header.tenants.iter().any(|tenant| tenant.streams.len() >= self.settings.index_streams_min);
         has_many && self.settings.coalesced_bytes_max > 0 && self.format.has_taken(DiskFormat::Seven)
