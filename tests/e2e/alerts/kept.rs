@@ -185,14 +185,56 @@ fn late_lines_make_only_their_own_sample_incomplete_while_comparisons_pause() {
     let admin = mesh.client(0);
     admin.run(CLASS);
     let past = Past::push(&admin);
-    load(&admin, "n", &group("users", "10m", USERS));
-    let before = past.wait_equal(&admin, "gccc");
-    past.push_late(&admin, "default", 1803);
-    eventually(LONG_TIMEOUT, "the line counts", || (past.kept(&admin, "")["result"] != before).then_some(()));
-    past.wait_equal(&admin, "gccc");
+    past.pause_comparisons(&admin);
     past.push_late(&admin, "other", 605);
     past.push_late(&admin, "default", 1804);
     past.wait_states(&admin, "gcci");
+}
+
+#[test]
+fn a_sample_stays_incomplete_while_its_late_lines_are_unreadable() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start(1, &[("LOGMESH_COPIES", "1")]);
+    let admin = mesh.client(0);
+    admin.run(CLASS);
+    let past = Past::push(&admin);
+    past.pause_comparisons(&admin);
+    // It has the only copy of the late line, and none of the samples.
+    mesh.nodes.push(mesh.plan("b").set("LOGMESH_COPIES", "1").start());
+    mesh.wait_met();
+    let before = past.of_logs(&admin);
+    past.push_late(&mesh.client(1), "default", 1804);
+    past.wait_states(&admin, "gcci");
+    mesh.nodes[1].kill9();
+    mesh.wait_member(0, "b", "away");
+    assert_eq!((past.of_logs(&admin), states(&past.kept(&admin, ""))), (before, "giii".to_owned()));
+}
+
+#[test]
+fn a_sample_stays_incomplete_if_its_late_lines_expire_before_their_comparison() {
+    let _turn = Weight::Light.turn();
+    let [mesh, other] = [(); 2].map(|()| Mesh::start(1, &[("LOGMESH_COPIES", "1")]));
+    let admin = mesh.client(0);
+    admin.run(CLASS);
+    admin.run("retention set logs --keep 1d --yes");
+    admin.run("retention assign logs --tenant default --yes");
+    let past = Past::push(&admin);
+    past.pause_comparisons(&admin);
+    past.push_late(&admin, "default", 1804);
+    past.wait_states(&admin, "gcci");
+    admin.run("retention set logs --keep 90m --yes");
+    admin.run("retention apply logs --yes");
+    eventually(LONG_TIMEOUT, "the lines have expired", || (past.of_logs(&admin) == json!([])).then_some(()));
+    assert_eq!(states(&past.kept(&admin, "")), "giii");
+
+    // A late line that expires soon ends the pause. A restored mesh knows only the stored marks.
+    past.push_late(&admin, "default", now_nanos() / SECOND / 3600 * 3600 - 1 - past.start);
+    let backup = mesh.directory().join("backup").display().to_string();
+    eventually(LONG_TIMEOUT, "the samples have marks", || {
+        admin.run(&format!("backup --to {backup}"));
+        other.client(0).run(&format!("restore --from {backup} --yes"));
+        (states(&past.kept(&other.client(0), "")) == "giii").then_some(())
+    });
 }
 
 #[test]
@@ -257,6 +299,15 @@ impl Past {
         let values = lines.map(|(at, user)| [((start + at) * SECOND).to_string(), format!("user={user}")]);
         client.push(&json!({ "team": "cart" }), values);
         Self { start }
+    }
+
+    /// Keeps the chart, and has it compared with a late line. Further ones then wait for an hour.
+    fn pause_comparisons(&self, client: &Client) {
+        load(client, "n", &group("users", "10m", USERS));
+        let before = self.wait_equal(client, "gccc");
+        self.push_late(client, "default", 1803);
+        eventually(LONG_TIMEOUT, "the line counts", || (self.kept(client, "")["result"] != before).then_some(()));
+        self.wait_equal(client, "gccc");
     }
 
     fn push_late(&self, client: &Client, tenant: &str, second: u64) {

@@ -98,7 +98,7 @@ impl Keeper {
 }
 
 impl Recount<'_> {
-    /// Marks the samples whose hours may have grown, unless their own streams have the same lines as before.
+    /// Marks the samples whose hours may have grown, unless a complete count shows that their own streams have the same lines.
     async fn mark(&mut self, keeper: &Keeper, samples: &mut Samples) {
         let figure = self.figure;
         let reach = figure.group.compiled().await.map_or(figure.interval, |group| group.rules[figure.index].reads().1);
@@ -117,8 +117,10 @@ impl Recount<'_> {
                 }
             };
             self.left = self.left.saturating_sub(began.elapsed());
+            let (counted, retention) = (counted.filter(|(_, said)| said.complete), keeper.policies.retention());
             for (number, sample) in run {
-                sample.is_outdated |= counted.as_ref().is_none_or(|(now, _)| !sample.tally.includes(&now[number]));
+                sample.is_outdated |= counted.as_ref().is_none_or(|(now, _)| !sample.tally.includes(&now[number]))
+                    || self.progress.may_have_lost(&hours(*number), &retention);
             }
         }
     }

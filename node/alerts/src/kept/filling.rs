@@ -16,12 +16,13 @@ use logmesh_protocol::query::Completeness;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{QueryError, Scope, combine};
+use logmesh_runtime::policies::retention::Retention;
 use logmesh_runtime::recorder::ALERTS_TENANT;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
 use self::arrivals::Arrivals;
-use self::judge::Judge;
+use self::judge::{Found, Judge};
 use super::{Figure, Keeper};
 use crate::alert::Observed;
 use crate::preview::by_time;
@@ -98,6 +99,11 @@ impl Progress {
         self.arrivals.awaits(hours) || self.arrivals.compares(hours) && self.pass.is_none_or(|next| next <= number)
     }
 
+    /// Returns whether late lines of these `hours` may have been deleted unseen. `retention` must be newer than the last count.
+    pub(super) fn may_have_lost(&self, hours: &SeqSet, retention: &Retention) -> bool {
+        self.arrivals.may_have_lost(hours, |class| retention.deleted_before(class))
+    }
+
     fn review_from(&mut self, number: i64) {
         self.review = Some(self.review.map_or(number, |known| known.min(number)));
     }
@@ -115,9 +121,11 @@ impl Filling<'_> {
     /// Returns `None` if the next turn must try again.
     async fn run(&mut self) -> Option<()> {
         let (judge, began) = (self.judge.clone(), Instant::now());
-        let newest = judge.figure.due(judge.now, judge.late_max);
-        let oldest = judge.oldest.max(newest - FILLED_MAX).min(newest);
+        let Judge { oldest, newest, .. } = *judge;
         self.plan(oldest, newest);
+        // Older samples are not made again, but must not stay complete.
+        let unseen = self.progress.arrivals.first_unseen().map(|hour| judge.figure.number(hour.start()));
+        let oldest = unseen.map_or(oldest, |unseen| unseen.max(judge.oldest_kept).min(oldest));
         if self.progress.newest != Some(newest) {
             self.attempt(newest..newest + 1).await?;
             self.progress.newest = Some(newest);
@@ -144,7 +152,7 @@ impl Filling<'_> {
         // A later number comes from a clock that was ahead.
         if progress.basis != basis || progress.newest > Some(newest + 1) {
             let arrivals = std::mem::take(&mut progress.arrivals);
-            *progress = Progress { basis, first: newest, pass: Some(oldest), arrivals, ..Progress::default() };
+            *progress = Progress { basis, first: newest, pass: Some(i64::MIN), arrivals, ..Progress::default() };
         }
         if let Some(hour) =
             judge.census.as_ref().and_then(|census| progress.arrivals.note(census, judge.ignored, &judge.retentions))
@@ -209,9 +217,11 @@ impl Filling<'_> {
             if !Arc::ptr_eq(&keeper.deleted.borrow().masks, &judge.masks) {
                 return Err(QueryError::Busy("the deletions have changed".to_owned()));
             }
+            let retention = keeper.policies.retention();
             let decide = move || {
                 let decide = |(number, series)| {
-                    judge.decide(number, stored.get(&number), (series, tallies.remove(&number)?, &said), &mut progress)
+                    let found = Found { series, tally: tallies.remove(&number)?, said: &said, retention: &retention };
+                    judge.decide(number, stored.get(&number), found, &mut progress)
                 };
                 (Vec::from_iter((first..).zip(results).filter_map(decide)), progress)
             };
@@ -245,8 +255,6 @@ impl Filling<'_> {
     }
 }
 
-/// Maximum samples of a pass. Older times stay gaps.
-const FILLED_MAX: i64 = 50_000;
 /// Maximum time that the samples of one query cover.
 const SPAN_MAX: Duration = Duration::from_hours(24);
 /// The binary logarithm of the maximum samples of one query.

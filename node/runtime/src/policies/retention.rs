@@ -128,6 +128,12 @@ impl Retention {
         classes.iter().copied().map(expired).chain(earlier).max().unwrap_or(Timestamp::MIN)
     }
 
+    /// Returns the first window from which neither expiry nor a budget is known to have deleted records of a class.
+    pub fn deleted_before(&self, class: Class) -> Window {
+        let evicted_before = self.find(class).map_or(Window(0), |(_, definition)| definition.evicted_before);
+        expiry::before(&self.table, class).max(evicted_before)
+    }
+
     /// Returns a warning for each class whose budget may have deleted records of `tenants` within `range`.
     pub fn warnings(&self, tenants: &[String], range: TimeRange) -> BTreeSet<String> {
         let is_used = |class| {

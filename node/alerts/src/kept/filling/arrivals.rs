@@ -28,6 +28,8 @@ pub(super) struct Arrivals {
     waiting: SeqSet,
     /// When that pass may begin.
     compare_at: Timestamp,
+    /// For each class that the figure reads, those of the compared and waiting hours in which it may have got batches.
+    unseen: BTreeMap<u8, SeqSet>,
 }
 
 impl Arrivals {
@@ -53,6 +55,7 @@ impl Arrivals {
             if let Some((first, retention)) = grown.iter().next().zip(retentions.get(class)) {
                 let expiry = Window(first).start().saturating_add(*retention);
                 self.compare_at = self.compare_at.min(expiry.saturating_sub(BEFORE_EXPIRY));
+                self.add_unseen(*class, &grown);
             }
             self.waiting = self.waiting.union(&grown);
         }
@@ -60,11 +63,21 @@ impl Arrivals {
         if !census.is_complete {
             return None;
         }
-        let ended =
-            SeqSet::from_iter(classes.values().flat_map(|hours| hours.range(self.end..)).map(|(hour, _)| *hour));
+        // After the first census, an hour without batches may have lost them.
+        let ended = match self.end {
+            0 => classes.values().flat_map(Hours::keys).copied().collect(),
+            first => SeqSet::from_range(first..end),
+        };
+        let unseen = if self.end == 0 { SeqSet::new() } else { ended.clone() };
+        retentions.keys().for_each(|class| self.add_unseen(*class, &unseen));
         self.spans = classes.iter().map(|(class, hours)| (class.0, spans(hours, end, classes.len()))).collect();
         (self.end, self.comparing) = (end, self.comparing.union(&ended));
         ended.iter().next().map(Window)
+    }
+
+    fn add_unseen(&mut self, class: Class, hours: &SeqSet) {
+        let unseen = self.unseen.entry(class.0).or_default();
+        *unseen = unseen.union(hours);
     }
 
     /// Returns the hours of a class that may have got batches. In a span that has expired in part, the count cannot show that.
@@ -86,6 +99,22 @@ impl Arrivals {
     /// Notes the end of a pass. If it has compared waiting hours, further ones wait until `next`.
     pub(super) fn finish(&mut self, next: Timestamp) {
         (self.comparing, self.compare_at) = (SeqSet::new(), self.compare_at.min(next));
+        self.unseen.values_mut().for_each(|unseen| *unseen = unseen.intersection(&self.waiting));
+    }
+
+    /// Returns the first hour of the running pass that may have new lines of the figure.
+    pub(super) fn first_unseen(&self) -> Option<Window> {
+        self.unseen.values().filter_map(|unseen| unseen.intersection(&self.comparing).iter().next()).min().map(Window)
+    }
+
+    /// Returns whether late lines of these hours may have been deleted before a comparison saw them. No count can show that.
+    /// `deleted_before` returns the first hour of a class that has all its records.
+    pub(super) fn may_have_lost(&self, hours: &SeqSet, deleted_before: impl Fn(Class) -> Window) -> bool {
+        let uncounted = SeqSet::from_range(self.end..u32::MAX);
+        self.unseen.iter().any(|(class, unseen)| {
+            let first = unseen.union(&uncounted).intersection(hours).iter().next();
+            first.is_some_and(|hour| Window(hour) < deleted_before(Class(*class)))
+        })
     }
 
     /// Returns whether the running pass compares any of these hours.
@@ -212,6 +241,29 @@ mod tests {
             let mut arrivals = Arrivals { compare_at: Window(NOW + 3).start(), ..filled() };
             arrivals.note(&census(NOW + 1, &[(Class::DEFAULT, hour)]), None, &retentions);
             assert_eq!(arrivals.begin(Window(NOW + 1).start()).is_some(), is_compared);
+        }
+    }
+
+    #[test]
+    fn late_batches_count_as_lost_if_their_class_is_deleted_before_their_comparison() {
+        let (mut arrivals, late) = (filled(), [(Class::DEFAULT, NOW - 3), (Class(3), NOW - 4)]);
+        let retentions = BTreeMap::from([Class::DEFAULT, Class(2)].map(|class| (class, Duration::from_hours(720))));
+        let lost = |arrivals: &Arrivals, deleted: Class| {
+            let deleted_before = |class| Window(if class == deleted { NOW + 2 } else { 0 });
+            let is_lost = |hour: &u32| arrivals.may_have_lost(&SeqSet::from_iter([*hour]), deleted_before);
+            Vec::from_iter((NOW - 9..NOW + 9).filter(is_lost))
+        };
+        assert!(lost(&Arrivals::default(), Class::DEFAULT).is_empty());
+        arrivals.note(&census(NOW + 1, &late), None, &retentions);
+        assert_eq!(lost(&arrivals, Class::DEFAULT), [NOW - 3, NOW, NOW + 1]);
+        assert_eq!(lost(&arrivals, Class(2)), [NOW, NOW + 1], "these hours have not been compared since their end");
+        assert!(lost(&arrivals, Class(3)).is_empty(), "the figure does not read this class");
+        for (has_failed, expected) in [(true, &[NOW - 3, NOW + 1][..]), (false, &[NOW + 1])] {
+            arrivals.begin(Timestamp::MAX);
+            assert_eq!(arrivals.first_unseen(), Some(Window(NOW - 3)));
+            arrivals.repeat(&SeqSet::from_iter(has_failed.then_some(NOW - 3)));
+            arrivals.finish(Timestamp::MAX);
+            assert_eq!(lost(&arrivals, Class::DEFAULT), expected);
         }
     }
 

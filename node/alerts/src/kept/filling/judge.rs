@@ -13,6 +13,7 @@ use logmesh_protocol::time::Timestamp;
 use logmesh_protocol::version::DiskFormat;
 use logmesh_query::{Masks, Quoted};
 use logmesh_runtime::clock::Clock;
+use logmesh_runtime::policies::retention::Retention;
 use serde_json::json;
 
 use super::{Failed, Progress};
@@ -30,8 +31,12 @@ pub(super) struct Judge {
     pub(super) late_max: Duration,
     pub(super) class: Class,
     pub(super) masks: Arc<Masks>,
-    /// The first sample whose logs may exist, and which its class would keep.
+    /// The newest sample that is due.
+    pub(super) newest: i64,
+    /// The first sample that may be made. The logs of earlier ones have expired, or they are too many.
     pub(super) oldest: i64,
+    /// The first sample that its class would keep.
+    pub(super) oldest_kept: i64,
     pub(super) census: Option<Arc<Census>>,
     /// The class of samples, unless the logs have it too. New samples must not cause comparisons.
     pub(super) ignored: Option<Class>,
@@ -44,6 +49,15 @@ pub(super) struct Judge {
     knows_without: bool,
 }
 
+/// The result of the queries for a sample.
+pub(super) struct Found<'a> {
+    pub(super) series: Vec<Observed>,
+    pub(super) tally: Tally,
+    pub(super) said: &'a Completeness,
+    /// The classes after these queries.
+    pub(super) retention: &'a Retention,
+}
+
 impl Judge {
     /// Returns `None` if samples have no class, or this release cannot read the rule.
     pub(super) async fn new(keeper: &Keeper, figure: &Figure) -> Option<Self> {
@@ -52,9 +66,13 @@ impl Judge {
         let read = group.rules[figure.index].quoted(&figure.group.stored.tenant, now, None)?;
         let (retentions, expired_before) = retentions(keeper, &read);
         let shortest = retentions.values().min().copied().unwrap_or(Duration::MAX);
-        let longest = retentions.values().max().copied().unwrap_or_default().min(class.wanted.life());
+        let longest = retentions.values().max().copied().unwrap_or_default();
+        let oldest_kept = figure.number(now.saturating_sub(class.wanted.life()).max(class.kept_from.start())) + 1;
+        let (with_logs, newest) = (figure.number(now.saturating_sub(longest)) + 1, figure.due(now, keeper.late_max));
         Some(Self {
-            oldest: figure.number(now.saturating_sub(longest).max(class.kept_from.start())) + 1,
+            newest,
+            oldest: oldest_kept.max(with_logs).max(newest - FILLED_MAX).min(newest),
+            oldest_kept,
             whole_from: now.saturating_sub(shortest).max(expired_before),
             knows_without: keeper.store.format() >= DiskFormat::Seven,
             masks: keeper.deleted.borrow().masks.clone(),
@@ -87,11 +105,12 @@ impl Judge {
 
     /// Returns whether a result could replace the stored sample.
     pub(super) fn is_open(&self, number: i64, stored: Option<&Sample>, progress: &Progress) -> bool {
+        let is_compared = || progress.arrivals.compares(&self.hours(number, number));
+        if number < self.oldest {
+            return stored.is_some_and(|stored| stored.is_complete && !stored.is_outdated) && is_compared();
+        }
         stored.is_none_or(|stored| {
-            !stored.is_complete
-                || stored.is_outdated
-                || self.is_younger(number, stored, CORRECTED_MAX)
-                || progress.arrivals.compares(&self.hours(number, number))
+            !stored.is_complete || stored.is_outdated || self.is_younger(number, stored, CORRECTED_MAX) || is_compared()
         })
     }
 
@@ -106,7 +125,7 @@ impl Judge {
         &self,
         number: i64,
         stored: Option<&Sample>,
-        (series, tally, said): (Vec<Observed>, Tally, &Completeness),
+        Found { series, tally, said, retention }: Found<'_>,
         progress: &mut Progress,
     ) -> Option<Record> {
         if !series.is_empty() {
@@ -123,6 +142,12 @@ impl Judge {
         let (hours, is_hidden) = (self.hours(number, number), self.masks.hides_for_now(&quoted));
         if !is_answered || is_hidden {
             progress.arrivals.repeat(&hours);
+        }
+        let unmarked = stored.filter(|old| old.is_complete && !old.is_outdated);
+        let mark =
+            |old: &Sample| Record { time: self.figure.time(number), metadata: Vec::new(), line: encode(&old.mark()) };
+        if unmarked.is_some() && progress.may_have_lost(&hours, retention) {
+            return unmarked.map(mark);
         }
         if number < progress.first {
             return None;
@@ -152,9 +177,7 @@ impl Judge {
             .or(has_other_lines.then_some(if is_as_good { Change::Revise } else { Change::Mark }))?;
         (new.made, new.revision) = (old.made, old.revision + 1);
         let revised = (change == Change::Revise).then(|| self.record(number, &new, is_answered, progress)).flatten();
-        let needs_mark = old.is_complete && !old.is_outdated && progress.arrivals.compares(&hours);
-        let mark = || Record { time: self.figure.time(number), metadata: Vec::new(), line: encode(&old.mark()) };
-        revised.or_else(|| needs_mark.then(mark))
+        revised.or_else(|| unmarked.filter(|_| progress.arrivals.compares(&hours)).map(mark))
     }
 
     /// Returns `None` if the sample cannot be stored.
@@ -250,6 +273,8 @@ fn decide(selector: &StreamMatcher, labels: &[(String, String)]) -> Option<bool>
     selector.decide(|name| labels.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str()))
 }
 
+/// Maximum samples that are filled from the logs. Older times stay gaps.
+const FILLED_MAX: i64 = 50_000;
 /// The intervals after which a new sample is compared with the logs again, for lines that have come late.
 const SETTLING_INTERVALS: u32 = 10;
 /// Maximum time until that comparison.
