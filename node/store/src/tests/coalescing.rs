@@ -1,5 +1,8 @@
 //! Tests of coalescing: it keeps all batches, gives way to other changes, and lets scans do without the header.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Barrier};
+use std::thread;
 use std::time::Duration;
 
 use logmesh_base::condition::Condition;
@@ -8,10 +11,10 @@ use logmesh_base::segment::ExtentId;
 use logmesh_base::selection::Required;
 use logmesh_base::seq_set::SeqSet;
 
-use super::erasure::erase;
+use super::erasure::{erase, id_of};
 use super::world::{ALWAYS, BatchRows, World, at, segment, texts};
 use crate::coalesce::prepare;
-use crate::damage::{Target, flip};
+use crate::damage::{Target, flip, search};
 use crate::keys::{Family, extent_key};
 use crate::{FreeSpace, Priority, ScanRequest, SealError, Settings, Verified};
 
@@ -35,7 +38,7 @@ fn few_streams_an_older_format_a_tail_a_full_disk_and_damage_keep_the_extents() 
     let [with_tail, mut full, damaged] = [(); 3].map(|()| filled(DiskFormat::Seven, 200));
     with_tail.append(&segment(0), 7, &[BatchRows::plain(0, 0, 1)]);
     full.store.summarize(Duration::ZERO).unwrap();
-    (full.settings.free_space, full.settings.disk_reserve_bytes) = (FreeSpace::From(std::sync::Arc::new(|| 0)), 1);
+    (full.settings.free_space, full.settings.disk_reserve_bytes) = (FreeSpace::From(Arc::new(|| 0)), 1);
     flip(&damaged.store, Target::Block(damaged.store.extents(&segment(0)).unwrap()[1].id, 0), 30).unwrap();
     let (few, old) = (filled(DiskFormat::Seven, 9), filled(DiskFormat::Six, 200));
     for (world, waiting) in [(few, 0), (old, 0), (with_tail, 1), (full.reopen().0, 1), (damaged, 0)] {
@@ -78,6 +81,37 @@ fn erased_and_dropped_records_do_not_return() {
         settle(&world);
         assert_eq!((all_rows(&world).len(), world.store.stats().uncoalesced_segments), (count, 0));
     }
+}
+
+#[test]
+fn a_purge_waits_for_the_seal_of_a_backlog() {
+    let (mut world, gate) = (with_backlog(filled(DiskFormat::Seven, 200), 200), Arc::new(Barrier::new(2)));
+    // A seal asks for the free space when it has read its batches.
+    let (stops, was_stopped) = (gate.clone(), AtomicBool::new(false));
+    world.settings.free_space = FreeSpace::From(Arc::new(move || {
+        if thread::current().name() == Some("backlog") && !was_stopped.swap(true, Ordering::SeqCst) {
+            (0..2).for_each(|_| _ = stops.wait());
+        }
+        u64::MAX
+    }));
+    let (world, word) = (world.reopen().0, "of batch 8");
+    let purge = || world.store.purge(&[(id_of(word), segment(0).window..=segment(0).window)]).unwrap();
+    thread::scope(|scope| {
+        let builder = thread::Builder::new().name("backlog".to_owned());
+        let sealing = builder.spawn_scoped(scope, || seal_from(&world, 7, 14)).unwrap();
+        gate.wait();
+        erase(&world, word);
+        let purging = scope.spawn(purge);
+        thread::sleep(Duration::from_secs(1));
+        let has_waited = !purging.is_finished();
+        gate.wait();
+        assert_eq!((sealing.join().unwrap(), has_waited), (10, true));
+    });
+    // The node checks each new extent in this way.
+    erase(&world, word);
+    purge();
+    assert_eq!(all_rows(&world).len(), 13 * 200);
+    assert_eq!(search(world.directory.path(), word), [].into());
 }
 
 #[test]

@@ -134,7 +134,7 @@ pub(super) fn erase(world: &World, word: &str) -> SeqSet {
     world.store.erase(&segment(0), &SeqSet::from_range(0..100), &erasure).unwrap().damaged
 }
 
-fn id_of(word: &str) -> DeletionId {
+pub(super) fn id_of(word: &str) -> DeletionId {
     BatchId::of(word.as_bytes()).to_string()[..32].parse().unwrap()
 }
 
