@@ -16,13 +16,14 @@ use rocksdb::WriteBatch;
 use crate::batch::Packed;
 use crate::batch::blank::{Blanks, erase_and_blank};
 use crate::cores;
-use crate::db::{Checked, Db};
+use crate::db::Db;
 use crate::error::SealError;
 use crate::held::Held;
 use crate::keys::{Family, segment_bounds};
 use crate::marks::{all_batches, key_of};
 use crate::seal::{Priority, Source};
 use crate::tail::put_batch;
+use crate::upkeep::Checked;
 
 /// The records to remove from a segment.
 pub struct Erasure<'a> {

@@ -89,6 +89,7 @@ mod tests;
 mod twins;
 mod unindexed;
 mod unsummarized;
+mod upkeep;
 mod value_counts;
 mod verify;
 mod vital;

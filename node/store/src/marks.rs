@@ -11,9 +11,10 @@ use logmesh_base::segment::{SegmentId, Window};
 use logmesh_base::seq_set::SeqSet;
 use rocksdb::WriteBatch;
 
-use crate::db::{Checked, Db, SETTING_VERSION, View};
+use crate::db::{Db, SETTING_VERSION, View};
 use crate::error::{ReadError, WriteError};
 use crate::keys::Family;
+use crate::upkeep::Checked;
 
 /// An erasure, and the windows that may have its records.
 pub type Reach = (DeletionId, RangeInclusive<Window>);

@@ -10,11 +10,12 @@ use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::{SegmentId, Window};
 use rocksdb::WriteBatch;
 
-use crate::db::{BlockFile, Db};
+use crate::db::Db;
 use crate::error::{ReadError, WriteError};
 use crate::extent::{HEADER_AT, place_bytes, place_of};
 use crate::keys::{Contents, Family, Pack, Place, extent_key, in_pack};
 use crate::known_extents::Change;
+use crate::upkeep::BlockFile;
 
 impl Db {
     /// Copies the extents of `files` to a new pack. Returns the number of files that are no longer needed. The caller

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::{Class, Window};
 
-use crate::db::{BlockFile, Db, Packing};
+use crate::db::Db;
 use crate::error::WriteError;
 use crate::keys::Contents;
+use crate::upkeep::{BlockFile, Packing};
 
 impl Db {
     /// Merges the small files of each window in which enough of them have collected, after freeing the space of dropped

@@ -4,11 +4,12 @@ use std::time::Instant;
 
 use rocksdb::WriteBatch;
 
-use crate::db::{BlockFile, Db, Packing};
+use crate::db::Db;
 use crate::error::WriteError;
 use crate::files::loss_key;
 use crate::keys::{Contents, Family};
 use crate::options::FIRST_LEVEL_BYTES;
+use crate::upkeep::{BlockFile, Packing};
 
 impl Db {
     /// Deletes unused files, and rewrites the packs in which dropped extents take too much space. Waits for free space if a

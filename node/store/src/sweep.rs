@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 
 use rocksdb::WriteBatch;
 
-use crate::db::{Db, Packing, SETTING_VERSION};
+use crate::db::{Db, SETTING_VERSION};
 use crate::error::{ReadError, WriteError};
 use crate::files::LOSSES;
 use crate::keys::{Contents, Family};
 use crate::marks::{SWEPT, end_of};
+use crate::upkeep::Packing;
 
 impl Db {
     /// Notes the unused ones among the next new files for [`Db::reclaim`]. A damaged header counts as a use.
