@@ -167,7 +167,11 @@ const STORE: Layers = &[
         "columns sort_rows block spans twins tally sections layout header escaped_rows batch notes row_order searchable old
          value_counts ledger cuts slices id_stripes opened extent object",
     ),
-    ("caches", "footprints label_index shared_labels catalog tail_run known_extents tail_cache tail_times unsummarized unindexed scattered stale upkeep"),
+    (
+        "caches",
+        "footprints label_index shared_labels catalog tail_run known_extents known_indexes tail_cache tail_times unsummarized
+         unindexed scattered stale upkeep",
+    ),
     ("database", "format readers foreign db files held tail pieces read_extents index partial window_index contents marks drop"),
     (
         "operations",

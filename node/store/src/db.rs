@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use logmesh_base::format::DiskFormat;
-use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::segment::{ExtentId, SegmentId, Window};
 use parking_lot::{Mutex, RwLock};
 use rocksdb::statistics::Ticker;
 use rocksdb::{
@@ -32,6 +32,7 @@ use crate::keys::{
     index_bounds, index_key, summary_key,
 };
 use crate::known_extents::{Change, KnownExtents};
+use crate::known_indexes::{KnownIndexes, Moment};
 use crate::old;
 use crate::options::WRITE_BUFFERS;
 use crate::readers::Readers;
@@ -58,6 +59,7 @@ pub(crate) struct Db {
     pub(crate) catalog: Catalog,
     pub(crate) foreign_catalog: Catalog,
     pub(crate) known_extents: KnownExtents,
+    pub(crate) known_indexes: KnownIndexes,
     pub(crate) tail_cache: TailCache,
     pub(crate) summaries: Summaries,
     pub(crate) tail_times: TailTimes,
@@ -124,12 +126,13 @@ impl Db {
         // Register the reader before taking the snapshot, because otherwise a file in the snapshot could be deleted in
         // between.
         let (era, version) = (self.readers.enter(), self.known_extents.version());
-        View { db: self, source: Source::Database { snapshot: self.rocks.snapshot(), era }, version }
+        let source = Source::Database { snapshot: self.rocks.snapshot(), era };
+        View { db: self, source, version, taken: Instant::now() }
     }
 
     /// Returns a view that has only these extents.
     pub(crate) fn view_of<'a>(&'a self, foreign: &'a Foreign) -> View<'a> {
-        View { db: self, source: Source::Foreign(foreign), version: 0 }
+        View { db: self, source: Source::Foreign(foreign), version: 0, taken: Instant::now() }
     }
 
     /// Writes `batch` atomically and durably.
@@ -167,20 +170,27 @@ impl Db {
         let written = self.known_extents.change(change, segments.clone(), || {
             let rewritten = Vec::from_iter(segments.filter(|_| change != Change::Append));
             rewritten.iter().for_each(|segment| self.tail_cache.forget(segment));
-            self.write_built(&|| {
+            let stale = if change == Change::Append { &outdated } else { &rewritten };
+            let build = || {
                 let mut batch = build();
-                self.outdate_indexes(change, if change == Change::Append { &outdated } else { &rewritten }, &mut batch);
+                self.outdate_indexes(change, stale, &mut batch);
                 outdated
                     .iter()
                     .for_each(|id| batch.put_cf(self.family(Family::Settings), summary_key(id), [SETTING_VERSION]));
                 batch
-            })
+            };
+            self.change_indexes(&Vec::from_iter(stale.iter().map(|id| id.window)), || self.write_built(&build))
         });
         written.inspect_err(|_| outdated.iter().for_each(|id| self.unsummarized.lock().doubt_placeholder(id)))
     }
 
+    /// Runs `write`, which may change the indexes of `windows`. The caller must hold [`Db::changing`].
+    pub(crate) fn change_indexes<T>(&self, windows: &[Window], write: impl FnOnce() -> T) -> T {
+        self.known_indexes.change(windows, || (write(), self.rocks.latest_sequence_number()))
+    }
+
     /// Marks segments as stale in the window indexes that have them. A [`Change::Rewrite`] deletes these indexes, because they
-    /// may have the labels and ids of removed records. The caller must hold [`Db::changing`] until its write.
+    /// may have the labels and ids of removed records. The batch must be written with [`Db::change_indexes`].
     pub(crate) fn outdate_indexes(&self, change: Change, segments: &[SegmentId], batch: &mut WriteBatch) {
         let (family, settings) = (self.family(Family::Extents), self.family(Family::Settings));
         let mut segments = segments.to_vec();
@@ -372,6 +382,7 @@ pub(crate) struct View<'a> {
     source: Source<'a>,
     /// See [`KnownExtents::version`].
     pub(crate) version: u64,
+    taken: Instant,
 }
 
 /// Where the data of a view is.
@@ -406,6 +417,10 @@ impl<'a> View<'a> {
     /// Returns RocksDB's number of the last write that the view has.
     pub(crate) fn last_write(&self) -> u64 {
         self.snapshot().map_or(0, Snapshot::sequence_number)
+    }
+
+    pub(crate) fn moment(&self) -> Moment {
+        Moment { last_write: self.last_write(), taken: self.taken }
     }
 
     /// Returns one value, or `None` if the key does not exist.

@@ -99,13 +99,13 @@ impl Db {
         let Some(segments) = self.unindexed.lock().building.take() else { return Ok(false) };
         let sources = Vec::from_iter(segments.iter().flat_map(SegmentId::to_bytes).chain([VERSION]));
         batch.put_cf(family, index_key(window, IndexPage::Sources), sources);
-        self.write(batch)?;
+        self.change_indexes(&[window], || self.write(batch))?;
         let present = &mut self.unindexed.lock().present;
         _ = if cover.is_some() { present.insert(window) } else { present.remove(&window) };
         Ok(true)
     }
 
-    /// Deletes all indexes, because a salvage can mix their pages with older ones.
+    /// Deletes all indexes, because a salvage can mix their pages with older ones. No reader may have used one yet.
     pub(crate) fn forget_indexes(&self) -> Result<(), WriteError> {
         let (view, mut batch, mut next) = (self.view(), WriteBatch::default(), Vec::new());
         while let Some((key, _)) = view.range(Family::Extents, &next, &[0xff; 4]).next().transpose()? {

@@ -81,7 +81,7 @@ pub(crate) fn cover_key(window: Window) -> Vec<u8> {
 }
 
 /// A page of a window index. The numbers are those of a tenant, and of a page in a list.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum IndexPage {
     /// The ids of the segments for which the index was built, and then its version. They can be more than it covers.
     Sources,

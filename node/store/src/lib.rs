@@ -39,6 +39,7 @@ mod index_builder;
 mod indexing;
 mod keys;
 mod known_extents;
+mod known_indexes;
 mod label_index;
 mod layout;
 mod ledger;

@@ -88,7 +88,8 @@ impl Db {
         let files = self.remove_parts(moved.iter().copied(), &mut batch);
         let segments = Vec::from_iter(moved.iter().map(|place| place.id.segment));
         self.outdate_indexes(Change::Move, &segments, &mut batch);
-        self.known_extents.change(Change::Move, segments.iter().copied(), || self.write(batch))?;
+        let write = || self.change_indexes(&[pack.window], || self.write(batch));
+        self.known_extents.change(Change::Move, segments.iter().copied(), write)?;
         let (unseen, mut hint) = (self.readers.retire(files.into_iter().map(Contents::of)), WriteBatch::default());
         if moved.len() < places.len() {
             self.note_loss(pack.number, &mut hint);

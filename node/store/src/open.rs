@@ -16,6 +16,7 @@ use crate::disk::DiskGauge;
 use crate::error::{OpenError, is_damage};
 use crate::format::{self, Format};
 use crate::keys::Family;
+use crate::known_indexes::KnownIndexes;
 use crate::options::{database_options, families, family_options};
 use crate::readers::Readers;
 use crate::rebuild_ledger::rebuild_ledger;
@@ -93,6 +94,7 @@ fn open_database(
         catalog: Catalog::new(settings.header_cache_bytes),
         foreign_catalog: Catalog::new(settings.foreign_header_cache_bytes),
         known_extents: Default::default(),
+        known_indexes: KnownIndexes::new(settings.index_cache_bytes),
         tail_cache: Default::default(),
         summaries: Default::default(),
         tail_times: Default::default(),

@@ -34,10 +34,11 @@ mod totals;
 mod unsealed;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
+use foldhash::fast::RandomState;
 use logmesh_base::condition::Condition;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Counting, LineTest, LineText, Rows};
@@ -220,6 +221,9 @@ impl Scan<'_> {
         let mut units_min = if self.unordered.is_some() { ROUND_UNITS } else { 1 };
         while !later.is_empty() {
             let mut rest = &self.narrow(&narrower, &mut later, units_min)?[..];
+            if rest.is_empty() {
+                units_min = ROUND_UNITS.min(4 * units_min);
+            }
             while !rest.is_empty() {
                 let units = self.planner.plan_windows(&mut rest, units_min, &mut self.findings);
                 if (self.request.is_cancelled)() {
@@ -233,7 +237,7 @@ impl Scan<'_> {
     }
 
     /// Takes whole windows from the front of `later`, of which up to `count` have an index. Consults these, and passes on
-    /// their counts. Returns the segments in reading order.
+    /// their counts. Returns the segments that remain, in reading order.
     fn narrow(
         &mut self,
         narrower: &Narrower<'_>,
@@ -256,13 +260,17 @@ impl Scan<'_> {
         };
         planner.compared.write().clear();
         // One window can take long, so the other cores do not wait for it.
-        let pace = Pace::Cores { alone: Duration::ZERO, if_slow: in_order::SLOW_INDEX_THREADS };
+        let (pace, mut done) = (
+            Pace::Cores { alone: Duration::ZERO, if_slow: in_order::SLOW_INDEX_THREADS },
+            HashSet::<_, RandomState>::default(),
+        );
         // Most windows of a long range take less time than passing a result between threads.
         let chunks = Vec::from_iter(windows.chunks(windows.len().div_ceil(ROUND_CHUNKS).max(1)));
         let work = |windows: &&[&[SegmentId]]| Vec::from_iter(windows.iter().map(of_window));
         in_order(pace, &chunks, &work, &mut |_, results| {
             results.into_iter().try_for_each(|(flow, found)| {
                 narrowed.extend(found.segments);
+                done.extend(found.done);
                 times.extend(found.times);
                 planner.compared.write().extend(found.compared);
                 findings.add(found.findings);
@@ -271,6 +279,7 @@ impl Scan<'_> {
             })
         })?;
         let mut segments = later.split_off(..len).expect("the windows are a part of the segments").to_vec();
+        segments.retain(|segment| !done.contains(segment));
         narrowed.extend(objects::narrow(planner, &segments, findings));
         let has_times = !times.is_empty();
         (*planner.narrowed.write(), *planner.times.write()) = (narrowed, times);

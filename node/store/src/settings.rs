@@ -38,6 +38,8 @@ pub struct Settings {
     pub header_cache_bytes: usize,
     /// The same for the extents of objects. The caches are separate, so that a query over years evicts no other headers.
     pub foreign_header_cache_bytes: usize,
+    /// Maximum size of the cache for decoded parts of window indexes. The default is enough for one service in a month.
+    pub index_cache_bytes: usize,
     /// Number of a tenant's streams from which a window gets an index, and extents are coalesced. The headers of fewer
     /// streams fit into their cache.
     pub index_streams_min: usize,
@@ -70,12 +72,13 @@ impl Settings {
         let usual = Self::default();
         let caches = usual.block_cache_bytes + usual.header_cache_bytes + usual.foreign_header_cache_bytes;
         // RocksDB fills one buffer while it flushes another.
-        let all = caches + usual.index_bytes_max + 2 * usual.tail_memtable_bytes;
+        let all = caches + usual.index_cache_bytes + usual.index_bytes_max + 2 * usual.tail_memtable_bytes;
         let scaled = |part: usize| (part as u128 * bytes as u128 / all as u128) as usize;
         Self {
             block_cache_bytes: scaled(usual.block_cache_bytes),
             header_cache_bytes: scaled(usual.header_cache_bytes),
             foreign_header_cache_bytes: scaled(usual.foreign_header_cache_bytes),
+            index_cache_bytes: scaled(usual.index_cache_bytes),
             index_bytes_max: scaled(usual.index_bytes_max),
             coalesced_bytes_max: usual.coalesced_bytes_max.min(bytes as u64 / 2),
             coalesced_at_once: if bytes as u64 >= 3 * usual.coalesced_bytes_max { usual.coalesced_at_once } else { 1 },
@@ -101,6 +104,7 @@ impl Default for Settings {
             block_cache_bytes: 16 << 20,
             header_cache_bytes: 96 << 20,
             foreign_header_cache_bytes: 24 << 20,
+            index_cache_bytes: 24 << 20,
             index_streams_min: 256,
             index_bytes_max: 32 << 20,
             // Erasures can make batches a little larger.

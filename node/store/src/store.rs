@@ -381,6 +381,7 @@ impl Store {
         self.db().catalog.tidy();
         self.db().foreign_catalog.tidy();
         self.db().known_extents.tidy();
+        self.db().known_indexes.tidy();
         self.db().tail_cache.tidy();
         self.db().summaries.tidy();
         self.db().shrink_if_idle()?;

@@ -4,8 +4,10 @@
 //! It is derived, and covers only sealed segments with a summary. [`Db::outdate_indexes`](crate::db::Db::outdate_indexes)
 //! marks or deletes it in the write that changes one of them. A reader that cannot use it must read the headers instead.
 
+use std::any::Any;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use logmesh_base::codec;
@@ -25,6 +27,7 @@ use crate::error::ReadError;
 use crate::header::take_array;
 use crate::id_stripes::Stripes;
 use crate::keys::{Family, IndexPage, cover_key, index_key};
+use crate::known_indexes::IndexPart;
 use crate::label_index::hashes_for;
 use crate::partial::Sliced;
 use crate::stale::{encode_stale, split_stale};
@@ -34,16 +37,14 @@ use crate::tally::{HALF_MINUTE, slot_of, times_of};
 pub(crate) struct WindowIndex<'a> {
     view: &'a View<'a>,
     pub(crate) window: Window,
-    pub(crate) cover: Cover,
-    pub(crate) own: CoveredTenant,
+    pub(crate) cover: Arc<Cover>,
+    pub(crate) own: Arc<CoveredTenant>,
     /// The number of the tenant, which is beyond all if it has no streams.
     tenant: u32,
     /// The number in the keys of the postings and lists: that of the tenant, with or without [`ROLLUPS`].
     owner: u32,
     /// The number of the tenant's streams. Without streams, it has no pages.
     pub(crate) stream_count: u32,
-    /// The stored cover, and the offset of its filter of labels.
-    filter: (DBPinnableSlice<'a>, usize),
 }
 
 /// The data that an index describes.
@@ -56,6 +57,12 @@ pub(crate) struct Cover {
     /// The segments that have changed since. They still have all their records, but may have more, and other extents.
     #[serde(skip)]
     pub(crate) stale: BTreeSet<SegmentId>,
+    /// The stored tenants.
+    #[serde(skip)]
+    tenants: Vec<u8>,
+    /// The Bloom filter of all labels.
+    #[serde(skip)]
+    filter: Vec<u8>,
 }
 
 /// A tenant of a [`Cover`].
@@ -149,29 +156,23 @@ impl View<'_> {
 
     /// Returns the index of a window, if it has a readable one.
     pub(crate) fn window_index(&self, window: Window, tenant: &str) -> Option<WindowIndex<'_>> {
-        let value = self.may_have_index(window).then(|| self.value(Family::Settings, &cover_key(window)))?.ok()??;
-        let (stale, mut rest) = split_stale(&value)?;
-        let cover = Cover { stale, ..codec::decode_large(VERSION, take_bytes(&mut rest).ok()?).ok()? };
-        let (mut tenants, mut own, mut at) = (take_bytes(&mut rest).ok()?, CoveredTenant::default(), 0);
-        while !tenants.is_empty() {
-            let (name, stored) = (take_bytes(&mut tenants).ok()?, take_bytes(&mut tenants).ok()?);
-            if name == tenant.as_bytes() {
-                own = codec::decode_large(VERSION, stored).ok()?;
-                break;
-            }
-            at += 1;
-        }
-        let (stream_count, start) = (own.stream_count, value.len() - rest.len());
-        Some(WindowIndex {
-            view: self,
-            window,
-            cover,
-            own,
-            tenant: at,
-            owner: at,
-            stream_count,
-            filter: (value, start),
-        })
+        self.may_have_index(window).then_some(())?;
+        let cover = self.index_part(window, IndexPart::Cover, || {
+            let value = self.value(Family::Settings, &cover_key(window)).ok()??;
+            Cover::decode(&value).map(|cover| (cover, value.len()))
+        })?;
+        let found = self.index_part(window, IndexPart::Tenant(tenant.to_owned()), || cover.tenant(tenant))?;
+        let (at, own) = (found.0, found.1.clone());
+        Some(WindowIndex { view: self, window, cover, tenant: at, owner: at, stream_count: own.stream_count, own })
+    }
+
+    fn index_part<T: Any + Send + Sync>(
+        &self,
+        window: Window,
+        part: IndexPart,
+        read: impl FnOnce() -> Option<(T, usize)>,
+    ) -> Option<Arc<T>> {
+        self.db.known_indexes.find_or_read(self.moment(), (window, part), read)
     }
 }
 
@@ -197,22 +198,32 @@ impl WindowIndex<'_> {
 
     /// Returns the numbers of all streams that have the `required` labels, and possibly of others, in ascending order.
     pub(crate) fn candidates(&self, required: &[Required]) -> Option<Vec<u32>> {
-        let (filter, mut each) = (&self.filter.0[self.filter.1..], Vec::new());
-        let passes = |hash: u32| filter_bits(hash, filter.len()).all(|(byte, bit)| filter[byte] & bit != 0);
-        for (label, mut hashes) in required.iter().filter_map(|label| Some((label, hashes_for(label)?))) {
-            hashes.retain(|hash| label.is_prefix || passes(*hash));
-            each.push(hashes);
-        }
+        let each = Vec::from_iter(required.iter().filter_map(|label| self.possible_hashes(label)));
         let mut found = (self.stream_count == 0 || each.iter().any(Vec::is_empty)).then(Vec::new);
         for hashes in each {
             if found.as_ref().is_some_and(|found| found.len() <= 1) {
                 break;
             }
             let mut streams = self.with_any(hashes)?;
-            streams.retain(|stream| found.as_ref().is_none_or(|found| found.binary_search(stream).is_ok()));
-            found = Some(streams);
+            if streams.len() < self.stream_count as usize {
+                streams.retain(|stream| found.as_ref().is_none_or(|found| found.binary_search(stream).is_ok()));
+                found = Some(streams);
+            }
         }
         Some(found.unwrap_or_else(|| (0..self.stream_count).collect()))
+    }
+
+    /// Whether the cover shows that no stream has all `required` labels.
+    pub(crate) fn lacks(&self, required: &[Required]) -> bool {
+        self.stream_count == 0 || required.iter().filter_map(|it| self.possible_hashes(it)).any(|it| it.is_empty())
+    }
+
+    /// Returns the results of [`hashes_for`] that pass the filter of the cover.
+    fn possible_hashes(&self, label: &Required) -> Option<Vec<u32>> {
+        let (filter, mut hashes) = (&self.cover.filter, hashes_for(label)?);
+        hashes
+            .retain(|hash| label.is_prefix || filter_bits(*hash, filter.len()).all(|(at, bit)| filter[at] & bit != 0));
+        Some(hashes)
     }
 
     fn with_any(&self, mut hashes: Vec<u32>) -> Option<Vec<u32>> {
@@ -224,6 +235,9 @@ impl WindowIndex<'_> {
             while !input.is_empty() {
                 let (is_wanted, mut stream) = (same.contains(&u32::from_le_bytes(*take_array(input).ok()?)), 0_u32);
                 let mut gaps = take_bytes(input).ok()?;
+                if is_wanted && self.are_all(gaps) {
+                    return Some((0..self.stream_count).collect());
+                }
                 while is_wanted && !gaps.is_empty() {
                     stream = stream.checked_add(take_u32(&mut gaps).ok()?)?;
                     streams.push(stream);
@@ -233,6 +247,12 @@ impl WindowIndex<'_> {
         streams.sort_unstable();
         streams.dedup();
         Some(streams)
+    }
+
+    /// Whether these gaps of a posting list lead to each stream, as those of a label such as `cluster` do.
+    fn are_all(&self, gaps: &[u8]) -> bool {
+        let are_ones = |rest: &[u8]| rest.iter().fold(true, |all, gap| all & (*gap == 1));
+        gaps.len() == self.stream_count as usize && gaps.strip_prefix(&[0]).is_some_and(are_ones)
     }
 
     /// Visits the streams with these ascending numbers.
@@ -289,8 +309,13 @@ impl WindowIndex<'_> {
         Some(())
     }
 
-    pub(crate) fn bins(&self) -> Option<Bins> {
-        self.decoded(IndexPage::Bins(self.tenant))
+    pub(crate) fn bins(&self) -> Option<Arc<Bins>> {
+        let page = IndexPage::Bins(self.tenant);
+        self.view.index_part(self.window, IndexPart::Page(page), || {
+            let (raw, bins) = self.expanded(page).and_then(|raw| Some((raw.len(), decode::<Bins>(&raw)?)))?;
+            let bytes = raw + size_of_val(&bins.bins[..]);
+            Some((bins, bytes))
+        })
     }
 
     /// Returns the extents that have slices, by their indexes in the cover.
@@ -324,14 +349,19 @@ impl WindowIndex<'_> {
     }
 
     fn decoded<T: DeserializeOwned>(&self, page: IndexPage) -> Option<T> {
-        codec::decode_large(VERSION, &self.page(page)?).ok()
+        decode(&self.page(page)?)
     }
 
     fn stored(&self, page: IndexPage) -> Option<DBPinnableSlice<'_>> {
         self.view.value(Family::Extents, &index_key(self.window, page)).ok()?
     }
 
-    fn page(&self, page: IndexPage) -> Option<Vec<u8>> {
+    fn page(&self, page: IndexPage) -> Option<Arc<Vec<u8>>> {
+        let read = || self.expanded(page).map(|raw| (raw.len(), raw)).map(|(bytes, raw)| (raw, bytes));
+        self.view.index_part(self.window, IndexPart::Page(page), read)
+    }
+
+    fn expanded(&self, page: IndexPage) -> Option<Vec<u8>> {
         let value = self.stored(page)?;
         DECODER.with_borrow_mut(|decoder| {
             *decoder = decoder.take().or_else(|| Decoder::new().ok());
@@ -356,6 +386,27 @@ impl Cover {
         }
         put_bytes(&mut out, &list);
         [out, filter].concat()
+    }
+
+    fn decode(stored: &[u8]) -> Option<Self> {
+        let (stale, mut rest) = split_stale(stored)?;
+        let (cover, tenants) = (decode(take_bytes(&mut rest).ok()?)?, take_bytes(&mut rest).ok()?.to_vec());
+        Some(Self { stale, tenants, filter: rest.to_vec(), ..cover })
+    }
+
+    /// Returns a tenant with its number, and its size in memory.
+    fn tenant(&self, tenant: &str) -> Option<((u32, Arc<CoveredTenant>), usize)> {
+        let (mut rest, mut at) = (&self.tenants[..], 0);
+        while !rest.is_empty() {
+            let (name, stored) = (take_bytes(&mut rest).ok()?, take_bytes(&mut rest).ok()?);
+            if name == tenant.as_bytes() {
+                let own: CoveredTenant = decode(stored)?;
+                let bytes = stored.len() + own.labels.as_deref().map_or(0, size_of_val);
+                return Some(((at, Arc::new(own)), tenant.len() + bytes));
+            }
+            at += 1;
+        }
+        Some(((at, Arc::default()), tenant.len()))
     }
 
     /// Whether the index describes a segment as it is now.
@@ -398,6 +449,10 @@ impl<'a> Stream<'a> {
         let mut take = || take_array(&mut item).ok().map(|bytes| Halves::from_le_bytes(*bytes));
         Some(Self { active: take()?, shared: take()?, labels: item })
     }
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    codec::decode_large(VERSION, bytes).ok()
 }
 
 /// Returns the half minutes of a window that overlap with `times`.

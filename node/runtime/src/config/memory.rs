@@ -24,7 +24,7 @@ impl MemoryShares {
         Self {
             queries: share(memory_bytes, [32, 192, 512]),
             aggregates: share(memory_bytes, [4, 32, 128]),
-            store: share(memory_bytes, [29, 145, 232]),
+            store: share(memory_bytes, [29, 145, 256]),
             // More memory would not make these faster.
             scans: share(capped, [80, 160, 320]),
             comparisons: share(capped, [4, 24, 48]),

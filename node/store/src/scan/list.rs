@@ -207,7 +207,8 @@ impl<'a> Listing<'a> {
         let (cover, mut numbers) = (&index.cover, index.candidates(self.request.required)?);
         let is_requested = Vec::from_iter(cover.segments.iter().map(|segment| segments.binary_search(segment).is_ok()));
         if is_requested.contains(&false) && !numbers.is_empty() {
-            let extents = index.bins()?.bins.into_iter().map(|bin| cover.extents[bin.extent as usize]);
+            let bins = index.bins()?;
+            let extents = bins.bins.iter().map(|bin| cover.extents[bin.extent as usize]);
             let is_wanted = Vec::from_iter(extents.map(|extent| is_requested[extent.segment as usize]));
             let all = std::mem::take(&mut numbers);
             index.counts(&all, |at, counts| {

@@ -27,6 +27,8 @@ use crate::window_index::{Bins, Halves, PAGE_ITEMS, WindowIndex, halves};
 pub(super) struct Narrowing {
     /// The segments in which it has ruled out extents, with those that the scan must still plan.
     pub(super) segments: Vec<(SegmentId, Narrowed)>,
+    /// The segments that the scan need not plan at all. Sorted.
+    pub(super) done: Vec<SegmentId>,
     /// See [`Planner::times`].
     pub(super) times: Vec<(SegmentId, (i64, i64))>,
     /// See [`Planner::compared`].
@@ -45,8 +47,8 @@ pub(super) struct Narrower<'a> {
     known: Mutex<Vec<Known>>,
 }
 
-/// Streams by their canonical labels. `None` if they do not match.
-type Known = HashMap<Box<[u8]>, Option<Arc<Labels>>, RandomState>;
+/// Streams by their canonical labels, and the size of these. `None` if they do not match.
+type Known = (HashMap<Box<[u8]>, Option<Arc<Labels>>, RandomState>, usize);
 
 /// The matching streams of a window.
 #[derive(Default)]
@@ -72,6 +74,10 @@ impl<'a> Narrower<'a> {
         let (mut index, mut found) =
             (view.window_index(segments.first()?.window, request.tenant)?, Narrowing::default());
         let cover = &index.cover;
+        // Most hours of a month lack a pod. The batches of a partly requested segment must still be compared with the held ones.
+        if index.lacks(request.required) && segments.iter().all(|it| cover.has(it) && self.planner.only(it).is_none()) {
+            return Some(Narrowing { done: segments.to_vec(), ..found });
+        }
         let is_requested =
             Vec::from_iter(cover.segments.iter().map(|it| cover.has(it) && segments.binary_search(it).is_ok()));
         let mut needed = Vec::from_iter(cover.extents.iter().map(|extent| {
@@ -105,8 +111,13 @@ impl<'a> Narrower<'a> {
             let times = same.iter().fold((end, start), |(first, last), it| (first.min(it.first), last.max(it.last)));
             found.times.push((cover.id(&same[0]).segment, (times.0.max(start), times.1.min(end))));
         }
-        found.times.retain(|(segment, _)| cover.has(segment));
-        Some(Narrowing { segments: Narrowed::with_slices(cover, &needed, sliced), ..found })
+        found.segments = Narrowed::with_slices(cover, &needed, sliced);
+        let is_done = |(segment, Narrowed { held, needed }): &mut (SegmentId, Narrowed)| {
+            needed.is_empty() && self.planner.only(segment).is_none_or(|only| held.is_superset(only))
+        };
+        found.done.extend(found.segments.extract_if(.., is_done).map(|(segment, _)| segment));
+        found.times.retain(|(segment, _)| cover.has(segment) && found.done.binary_search(segment).is_err());
+        Some(found)
     }
 
     /// Counts entries, from the rollups if possible, and rules out extents. Returns the matching streams if it has looked at them.
@@ -162,13 +173,15 @@ impl<'a> Narrower<'a> {
 
     fn matched(&self, index: &WindowIndex<'_>, candidates: &[u32]) -> Option<Matched> {
         let (request, mut matched) = (self.planner.request, Matched::default());
-        let (within, mut known) = (index.within(&request.range), self.known.lock().pop().unwrap_or_default());
+        let (within, (mut known, mut bytes)) =
+            (index.within(&request.range), self.known.lock().pop().unwrap_or_default());
         index.streams(candidates, |number, stream| {
             let labels = match known.get(stream.labels) {
                 _ if stream.active & within == 0 => None,
                 Some(labels) => labels.clone(),
                 None => {
                     let labels = Some(Labels::from_bytes(stream.labels).ok()?).filter(request.matches).map(Arc::new);
+                    bytes += stream.labels.len();
                     known.entry(stream.labels.into()).or_insert(labels).clone()
                 }
             };
@@ -179,8 +192,7 @@ impl<'a> Narrower<'a> {
             }
             Some(())
         })?;
-        let is_small = known.keys().map(|labels| labels.len()).sum::<usize>() <= KNOWN_BYTES_MAX;
-        self.known.lock().extend(is_small.then_some(known));
+        self.known.lock().extend((bytes <= KNOWN_BYTES_MAX).then_some((known, bytes)));
         Some(matched)
     }
 

@@ -147,8 +147,8 @@ impl<'a> Collector<'a> {
                 Some(())
             })?;
         }
-        let bins = if selected.0.is_empty() { Vec::new() } else { index.bins()?.bins };
-        let bins = Vec::from_iter(bins.iter().map(|bin| (bin.extent as usize, index.times_of(bin))));
+        let bins = if selected.0.is_empty() { Arc::default() } else { index.bins()? };
+        let bins = Vec::from_iter(bins.bins.iter().map(|bin| (bin.extent as usize, index.times_of(bin))));
         index.counts(&selected.0, |at, counts| {
             for (extent, Times { first, last }) in counts.iter().map(|(bin, _)| bins[*bin as usize]) {
                 match extents[extent] {

@@ -20,6 +20,7 @@ use super::coalescing::settle;
 use super::counts::Ending;
 use super::erasure::erase;
 use super::world::{ALWAYS, BatchRows, RowOf, World, at, segment, texts};
+use crate::db::View;
 use crate::directory::{DAMAGED, mark};
 use crate::keys::{Family, IndexPage, cover_key, extent_key, index_bounds, index_key};
 use crate::pieces::StoredPart;
@@ -99,6 +100,38 @@ fn counts_listings_and_searches_need_no_other_headers() {
 }
 
 #[test]
+fn a_repeated_question_reads_no_index_again() {
+    let (mut world, _) = filled(world());
+    world.store.db().flush().unwrap();
+    world.settings.block_cache_bytes = 0;
+    let world = world.reopen().0;
+    for stream in [None, Some(7), Some(222)] {
+        let [(first, _), (second, reads)] = [(); 2].map(|()| Reads::of(|| Question { stream, ..ALL }.counts(&world)));
+        assert_eq!((first.values().sum::<u64>() > 0, reads.count), (stream != Some(222), 0), "{stream:?}");
+        assert_eq!(first, second);
+    }
+}
+
+#[test]
+fn an_index_that_lacks_a_stream_hides_neither_its_new_lines_nor_missing_batches() {
+    let (world, _) = filled(world());
+    let app = [Required::one_of("app", ["app-222"])];
+    let scan = |only: &BTreeMap<SegmentId, SeqSet>| {
+        let (matches, segments) = (|labels: &Labels| labels.value("app") == Some("app-222"), ALL.segments());
+        let all = ScanRequest::new("default", ALWAYS, &segments);
+        let (found, outcome) = world.scan(&ScanRequest { matches: &matches, required: &app, only: Some(only), ..all });
+        (found.len(), outcome.damaged)
+    };
+    assert_eq!(scan(&BTreeMap::new()), (0, vec![]));
+    assert_eq!(
+        scan(&[(segment(1), SeqSet::from_range(0..3))].into()),
+        (0, vec![(segment(1), SeqSet::from_range(2..3))])
+    );
+    world.append(&segment(0), 2, &[BatchRows::plain(222, 0, 1)]);
+    assert_eq!(scan(&BTreeMap::new()), (1, vec![]));
+}
+
+#[test]
 fn postings_find_several_values_in_any_case_and_beginnings() {
     let (world, _) = filled(world());
     let view = world.store.db().view();
@@ -159,6 +192,18 @@ fn a_block_on_a_slow_disk_takes_few_reads() {
     });
     assert!(single == joined && many.count > 20 && few.count * 5 < many.count, "{few:?}, {many:?}");
     assert!([few, many].iter().all(|reads| reads.bytes.abs_diff(single.len() as u64) < 20_000), "{few:?}, {many:?}");
+}
+
+#[test]
+fn a_scan_keeps_the_index_of_its_snapshot_while_others_use_the_next() {
+    let (world, _) = filled(world());
+    let (db, window) = (world.store.db(), segment(0).window);
+    let streams = |view: &View<'_>| view.window_index(window, "default").unwrap().candidates(&[]).unwrap().len();
+    let before = db.view();
+    assert_eq!(streams(&before), 200);
+    store(&world, 4, [(222, at(1), Vec::new(), String::new())].into_iter());
+    index(&world);
+    assert_eq!([&before, &db.view(), &before].map(streams), [200, 201, 200]);
 }
 
 #[test]

@@ -39,15 +39,20 @@ impl Counter {
         (counting, range): (&dyn Counting, TimeRange),
         needs_levels: bool,
     ) -> Self {
-        let mut times = BTreeMap::new();
+        // Most bins count like the one before them.
+        let (mut times, mut alike) = (BTreeMap::new(), None::<(Timestamp, Option<Timestamp>, Timestamp)>);
         let keys = Vec::from_iter(bins.bins.iter().map(|bin| {
             let (Times { first, last }, is_counted) = (index.times_of(bin), &mut extents[bin.extent as usize]);
             *is_counted &= bin.level.is_some();
             let [first, last] = [first, last].map(Timestamp::from_nanos);
             let level = bin.level.filter(|_| *is_counted && range.overlaps(first, last))?;
-            let until = counting.alike_until(first);
+            let known = alike.filter(|(from, until, _)| *from <= first && Some(first) <= *until);
+            let until = known.map_or_else(|| counting.alike_until(first), |(_, until, _)| until);
             *is_counted &= range.contains(first) && range.contains(last) && until >= Some(last);
-            is_counted.then(|| (*times.entry(until).or_insert(first), if needs_levels { level } else { 0 }))
+            is_counted.then_some(())?;
+            let (.., time) =
+                alike.insert(known.unwrap_or_else(|| (first, until, *times.entry(until).or_insert(first))));
+            Some((*time, if needs_levels { level } else { 0 }))
         }));
         let mut groups = Vec::from_iter(keys.iter().flatten().copied());
         groups.sort_unstable();
