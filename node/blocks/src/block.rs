@@ -136,6 +136,7 @@ impl<'a> Block<'a> {
         if rows.is_empty() {
             return Ok(text);
         }
+        self.frames.storage.expect_most();
         let places = &*self.places_of(rows)?;
         text.ends.reserve(rows.len(self.row_count));
         if let RowSet::Some(rows) = rows

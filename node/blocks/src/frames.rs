@@ -22,6 +22,9 @@ pub trait Storage {
     /// Learns that the column of the field with this path is read without the rest of its lines.
     fn note_column(&self, _path: &[&[u8]]) {}
 
+    /// Learns that whole lines are rebuilt, so that most ranges will be read.
+    fn expect_most(&self) {}
+
     /// Receives the verified and decompressed directory in two parts. Keeping them saves time when the block is opened again.
     fn offer_directory(&self, _parts: [&[u8]; 2]) {}
 

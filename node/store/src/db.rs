@@ -36,6 +36,7 @@ use crate::known_indexes::{KnownIndexes, Moment};
 use crate::old;
 use crate::options::WRITE_BUFFERS;
 use crate::readers::Readers;
+use crate::reads::Delays;
 use crate::scattered::Scattered;
 use crate::settings::{BLOCK_BYTES_MAX, Settings};
 use crate::stale::with_stale;
@@ -127,12 +128,18 @@ impl Db {
         // between.
         let (era, version) = (self.readers.enter(), self.known_extents.version());
         let source = Source::Database { snapshot: self.rocks.snapshot(), era };
-        View { db: self, source, version, taken: Instant::now() }
+        View { db: self, source, version, taken: Instant::now(), delays: Delays::default() }
     }
 
     /// Returns a view that has only these extents.
     pub(crate) fn view_of<'a>(&'a self, foreign: &'a Foreign) -> View<'a> {
-        View { db: self, source: Source::Foreign(foreign), version: 0, taken: Instant::now() }
+        View {
+            db: self,
+            source: Source::Foreign(foreign),
+            version: 0,
+            taken: Instant::now(),
+            delays: Delays::default(),
+        }
     }
 
     /// Writes `batch` atomically and durably.
@@ -383,6 +390,7 @@ pub(crate) struct View<'a> {
     /// See [`KnownExtents::version`].
     pub(crate) version: u64,
     taken: Instant,
+    pub(crate) delays: Delays,
 }
 
 /// Where the data of a view is.
@@ -426,7 +434,11 @@ impl<'a> View<'a> {
     /// Returns one value, or `None` if the key does not exist.
     pub(crate) fn value(&self, family: Family, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, ReadError> {
         let Some(snapshot) = self.snapshot() else { return Ok(None) };
+        let on_disk = cores::time_on_disk();
         let read = cores::reading(|| snapshot.get_pinned_cf_opt(self.db.family(family), key, value_options(family)));
+        if let Ok(Some(value)) = &read {
+            self.delays.note(cores::time_on_disk() - on_disk, value.len());
+        }
         read.map_err(|error| self.db.read_failed(family, error))
     }
 

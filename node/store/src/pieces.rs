@@ -200,6 +200,13 @@ impl Storage for StoredPart<'_> {
         })
     }
 
+    fn expect_most(&self) {
+        // The shapes of a few lines are a small part of a large block.
+        if self.len <= JOINED_BYTES_MAX {
+            (0..self.pieces.len()).for_each(|at| _ = self.read_ahead(at, self.pieces.len() - 1));
+        }
+    }
+
     fn offer_directory(&self, parts: [&[u8]; 2]) {
         self.directory.into_iter().for_each(|field| self.view.catalog().keep_directory(field, parts));
     }

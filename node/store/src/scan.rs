@@ -260,10 +260,7 @@ impl Scan<'_> {
         };
         planner.compared.write().clear();
         // One window can take long, so the other cores do not wait for it.
-        let (pace, mut done) = (
-            Pace::Cores { alone: Duration::ZERO, if_slow: in_order::SLOW_INDEX_THREADS },
-            HashSet::<_, RandomState>::default(),
-        );
+        let (pace, mut done) = (Pace::of_windows(planner.view), HashSet::<_, RandomState>::default());
         // Most windows of a long range take less time than passing a result between threads.
         let chunks = Vec::from_iter(windows.chunks(windows.len().div_ceil(ROUND_CHUNKS).max(1)));
         let work = |windows: &&[&[SegmentId]]| Vec::from_iter(windows.iter().map(of_window));
@@ -365,7 +362,8 @@ impl Scan<'_> {
             Some(_) if units.iter().filter(|unit| unit.is_large_run()).count() > 1 => Duration::ZERO,
             Some(_) | None => ALONE,
         };
-        in_order(Pace::of_blocks(planner.view, alone), units, &work, &mut |at, (read, found)| {
+        let pace = Pace::of_blocks(planner.view, alone, units.iter().map(Unit::raw_bytes).max().unwrap_or(0));
+        in_order(pace, units, &work, &mut |at, (read, found)| {
             findings.add(found);
             request.check(findings)?;
             let Some(read) = read? else { return ControlFlow::Continue(()) };

@@ -11,7 +11,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::cores::{self, on_core};
 use crate::db::View;
-use crate::reads::Reads;
+use crate::reads::{Latency, Reads};
 
 /// Runs `work` for each item, and passes its index and result to `sink`, in the order of the items. Ends when `sink`
 /// breaks.
@@ -52,7 +52,9 @@ pub(crate) fn in_order<T: Sync, R: Send>(
             if is_slow {
                 queue.state.lock().is_slow = true;
             }
-            while running < most.min(if is_slow { threads.max(if_slow) } else { threads }) {
+            while running
+                < most.min(pace.results_max(is_slow)).min(if is_slow { threads.max(if_slow) } else { threads })
+            {
                 // If a thread cannot start, the others do its work.
                 let _ = thread::Builder::new().name("scan".to_owned()).spawn_scoped(scope, move || {
                     let (((), reads), mut all) = (Reads::of(|| queue.help(lowers_at)), helped.lock());
@@ -71,24 +73,39 @@ pub(crate) fn in_order<T: Sync, R: Send>(
 #[derive(Clone, Copy)]
 pub(crate) enum Pace {
     /// One for each core, after the calling thread has worked alone for this time, and on one item unless it is zero.
-    /// `if_slow` threads read from a slow disk.
+    /// `if_slow` threads work if the disk turns out to be slow.
     Cores { alone: Duration, if_slow: usize },
-    /// This many, or fewer if other calls run, because the threads mostly wait for the network.
+    /// This many, or fewer if other calls run, because the threads mostly wait for the network or the disk.
     Waiting { threads: usize },
 }
 
 impl Pace {
     /// Returns the pace for reading the headers and indexes of a view.
     pub(crate) fn of_indexes(view: &View<'_>) -> Self {
-        view.foreign().map_or(Self::Cores { alone: ALONE, if_slow: SLOW_INDEX_THREADS }, |_| Self::Waiting {
-            threads: INDEX_THREADS,
-        })
+        Self::of_small_reads(view, ALONE)
     }
 
-    /// Returns the pace for reading the blocks of a view.
-    pub(crate) fn of_blocks(view: &View<'_>, alone: Duration) -> Self {
-        view.foreign()
-            .map_or(Self::Cores { alone, if_slow: BLOCK_THREADS }, |_| Self::Waiting { threads: BLOCK_THREADS })
+    /// Returns the pace for consulting window indexes. One can take long, so the other cores do not wait for the first.
+    pub(crate) fn of_windows(view: &View<'_>) -> Self {
+        Self::of_small_reads(view, Duration::ZERO)
+    }
+
+    fn of_small_reads(view: &View<'_>, alone: Duration) -> Self {
+        match (view.foreign(), view.delays.latency()) {
+            (None, Latency::Memory) => Self::Cores { alone, if_slow: SLOW_INDEX_THREADS },
+            (None, Latency::Disk | Latency::Network) => Self::Waiting { threads: SLOW_INDEX_THREADS },
+            (Some(_), _) => Self::Waiting { threads: INDEX_THREADS },
+        }
+    }
+
+    /// Returns the pace for reading blocks of a view that have at most `raw_bytes` each.
+    pub(crate) fn of_blocks(view: &View<'_>, alone: Duration, raw_bytes: u64) -> Self {
+        let fitting = (BLOCKS_BYTES_MAX / raw_bytes.max(1)) as usize;
+        match (view.foreign(), view.delays.latency()) {
+            (None, Latency::Memory) => Self::Cores { alone, if_slow: BLOCK_THREADS },
+            (None, Latency::Disk) | (Some(_), _) => Self::Waiting { threads: BLOCK_THREADS },
+            (None, Latency::Network) => Self::Waiting { threads: fitting.clamp(BLOCK_THREADS, NETWORK_BLOCK_THREADS) },
+        }
     }
 
     /// Returns how many small items a thread takes at a time, if a core should take `most`.
@@ -199,9 +216,12 @@ static WAITING_CALLS: AtomicUsize = AtomicUsize::new(0);
 /// Number of threads that read the headers and indexes of objects. A guess.
 const INDEX_THREADS: usize = 32;
 /// Number of threads that read headers and indexes from a slow disk.
-pub(crate) const SLOW_INDEX_THREADS: usize = 16;
+const SLOW_INDEX_THREADS: usize = 16;
 /// Number of threads that read the blocks of objects, or from a slow disk. Each needs the memory of a block.
 const BLOCK_THREADS: usize = 8;
+/// Maximum threads that read smaller blocks from a disk behind a network, and the maximum size of the lines in all these blocks.
+const NETWORK_BLOCK_THREADS: usize = 32;
+const BLOCKS_BYTES_MAX: u64 = 48 << 20;
 /// How long the calling thread works alone. Starting a thread takes about half as long.
 pub(crate) const ALONE: Duration = Duration::from_micros(200);
 /// How long a count of a few streams runs alone. Most such counts are rules, whose CPU time matters more than their delay.

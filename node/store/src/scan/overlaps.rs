@@ -186,7 +186,7 @@ impl Comparison<'_> {
             searchable::open(&part, block.entry()).and_then(|opened| hash(item, &opened)).ok()
         };
         let mut entries = Vec::new();
-        let flow = in_order(Pace::of_blocks(self.view, ALONE), items, &work, &mut |_, more| {
+        let flow = in_order(Pace::of_blocks(self.view, ALONE, u64::MAX), items, &work, &mut |_, more| {
             let Some(more) = more.filter(|_| !(self.request.is_cancelled)()) else { return ControlFlow::Break(()) };
             entries.extend(more);
             ControlFlow::Continue(())

@@ -330,8 +330,16 @@ impl Unit {
 
     /// Whether the unit is a run of the tail that takes longer to search than a thread to start.
     pub(crate) fn is_large_run(&self) -> bool {
-        let Source::Tail(_, batches) = &self.source else { return false };
-        batches.iter().map(|(_, entry)| u64::from(entry.raw_bytes)).sum::<u64>() >= LARGE_RUN_BYTES
+        matches!(self.source, Source::Tail(..)) && self.raw_bytes() >= LARGE_RUN_BYTES
+    }
+
+    /// Returns the size of its lines, or of its batches. `u64::MAX` if that is unknown.
+    pub(crate) fn raw_bytes(&self) -> u64 {
+        match &self.source {
+            Source::Block(chosen, at) => chosen.listed.filed.header.blocks[*at].lines_bytes.into(),
+            Source::Tail(_, batches) => batches.iter().map(|(_, entry)| u64::from(entry.raw_bytes)).sum(),
+            Source::Rebuilt(..) => u64::MAX,
+        }
     }
 
     /// Whether the times of each stream are known before the unit is read.

@@ -195,6 +195,23 @@ fn a_block_on_a_slow_disk_takes_few_reads() {
 }
 
 #[test]
+fn the_lines_of_a_small_block_on_a_slow_disk_take_one_further_read() {
+    let world = with(Settings { block_bytes: 4 << 20, ..world().settings }, DiskFormat::Seven);
+    let line = |number: u32| Vec::from_iter((0..6).map(|key| format!("k{key}={}", id_of(6 * number + key)))).join(" ");
+    store(&world, 0, (0..2_000).map(|number| (0, at(1), Vec::new(), line(number))));
+    world.store.db().flush().unwrap();
+    let view = world.store.db().view();
+    let filed = view.extent(&ExtentId { segment: segment(0), from: 0, to: 1 }).unwrap();
+    let [(one, many), (other, few)] = [None, Some(1)].map(|waited| {
+        let part = StoredPart::new(&view, &filed, 1);
+        let block = crate::searchable::open(&part, &filed.header.blocks[0]).unwrap();
+        part.waited.set(waited);
+        Reads::of(|| block.lines(&logmesh_blocks::RowSet::Some(vec![7])).unwrap())
+    });
+    assert!(one == other && many.count > 6 && few.count <= 2, "{few:?}, {many:?}");
+}
+
+#[test]
 fn a_scan_keeps_the_index_of_its_snapshot_while_others_use_the_next() {
     let (world, _) = filled(world());
     let (db, window) = (world.store.db(), segment(0).window);
