@@ -1,6 +1,6 @@
 //! Counts the batches of each hour in the whole mesh, once for all figures of a node. It reads no records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +19,8 @@ pub(super) struct Census {
     /// Whether no batch is missing.
     pub(super) is_complete: bool,
     pub(super) batches: BTreeMap<(Class, Window), u64>,
+    /// For each of their classes, the first hour of which no deletion had begun before the count.
+    pub(super) deleted_before: BTreeMap<Class, Window>,
 }
 
 /// The latest census, and when the next one is due.
@@ -47,7 +49,7 @@ impl Keeper {
 
     async fn take_census(&self) -> Option<Census> {
         self.queries.refuse_while_looking().ok()?;
-        let at = Clock::timestamp();
+        let (at, retention) = (Clock::timestamp(), self.policies.retention());
         let (sources, completeness) = self.queries.coordinator.inventory().await.ok()?;
         let count = move || {
             let mut batches = BTreeMap::new();
@@ -57,7 +59,10 @@ impl Keeper {
             }
             batches
         };
-        Some(Census { at, is_complete: completeness.complete, batches: self.queries.run_blocking(count).await.ok()? })
+        let batches = self.queries.run_blocking(count).await.ok()?;
+        let classes = BTreeSet::from_iter(batches.keys().map(|(class, _)| *class));
+        let deleted_before = classes.into_iter().map(|class| (class, retention.deleted_before(class))).collect();
+        Some(Census { at, is_complete: completeness.complete, batches, deleted_before })
     }
 }
 

@@ -141,7 +141,8 @@ impl Filling<'_> {
         self.progress.pass.take()?;
         let pause = judge.settling().max(self.progress.spent * REST_FACTOR);
         self.progress.review_at.get_or_insert(judge.now.saturating_add(pause));
-        self.progress.arrivals.finish(judge.now.saturating_add(pause));
+        let retry_at = self.progress.arrivals.retry_at(judge.now, &judge.retentions);
+        self.progress.arrivals.finish(judge.now.saturating_add(pause).min(retry_at));
         self.progress.is_filled = true;
         Some(())
     }
@@ -205,7 +206,11 @@ impl Filling<'_> {
         let (keeper, judge, mut progress) = (self.keeper, self.judge.clone(), self.progress.clone());
         let figure = &self.judge.figure;
         progress.failed.take_if(|(end, _)| numbers.contains(&figure.number(*end)));
-        let (stored, _) = keeper.read(figure, numbers.clone(), &[ALERTS_TENANT.to_owned()]).await?;
+        let (stored, read) = keeper.read(figure, numbers.clone(), &[ALERTS_TENANT.to_owned()]).await?;
+        // A sample that was not read may need a mark.
+        if !read.complete {
+            progress.arrivals.repeat(&judge.hours(numbers.start, numbers.end - 1));
+        }
         let open = Vec::from_iter(numbers.filter(|number| judge.is_open(*number, stored.get(number), &progress)));
         if let (Some(&first), Some(&last)) = (open.first(), open.last()) {
             // A line that arrives between the two queries must count as late.

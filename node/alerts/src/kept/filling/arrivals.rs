@@ -28,8 +28,17 @@ pub(super) struct Arrivals {
     waiting: SeqSet,
     /// When that pass may begin.
     compare_at: Timestamp,
-    /// For each class that the figure reads, those of the compared and waiting hours in which it may have got batches.
-    unseen: BTreeMap<u8, SeqSet>,
+    /// For each class that the figure reads.
+    unseen: BTreeMap<u8, Unseen>,
+}
+
+/// The batches of a class that no comparison has seen.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Unseen {
+    /// Those of the compared and waiting hours in which it may have got batches.
+    hours: SeqSet,
+    /// Those of them that had been deleted before, and still have the new batches. An import can cause that.
+    revived: SeqSet,
 }
 
 impl Arrivals {
@@ -50,43 +59,59 @@ impl Arrivals {
                 classes.entry(class).or_default().insert(hour, *batches);
             }
         }
+        // Missing batches later count as new ones. But an ended hour must not wait for them until it expires.
+        let is_overdue = self.end > 0 && census.at >= Window(self.end).end().saturating_add(INCOMPLETE_MAX);
+        let is_basis = census.is_complete || is_overdue;
         for (class, hours) in &classes {
-            let grown = self.grown(*class, hours, census.is_complete);
-            if let Some((first, retention)) = grown.iter().next().zip(retentions.get(class)) {
-                let expiry = Window(first).start().saturating_add(*retention);
-                self.compare_at = self.compare_at.min(expiry.saturating_sub(BEFORE_EXPIRY));
-                self.add_unseen(*class, &grown);
+            let (grown, uncertain) = self.grown(*class, hours, is_basis);
+            self.waiting = self.waiting.union(&grown).union(&uncertain);
+            let Some(retention) = retentions.get(class) else { continue };
+            if let Some(first) = grown.union(&uncertain).iter().next() {
+                self.compare_at = self.compare_at.min(deadline(first, *retention));
             }
-            self.waiting = self.waiting.union(&grown);
+            let deleted = SeqSet::from_range(0..census.deleted_before.get(class).map_or(0, |first| first.0));
+            let unseen = self.unseen.entry(class.0).or_default();
+            unseen.revived = unseen.revived.union(&grown.intersection(&deleted).difference(&unseen.hours));
+            unseen.hours = unseen.hours.union(&grown).union(&uncertain.difference(&deleted));
         }
-        // The missing batches would later count as new ones.
-        if !census.is_complete {
+        if !is_basis {
             return None;
+        }
+        for (class, Unseen { revived, .. }) in &mut self.unseen {
+            *revived =
+                revived.iter().filter(|hour| census.batches.contains_key(&(Class(*class), Window(*hour)))).collect();
         }
         // After the first census, an hour without batches may have lost them.
         let ended = match self.end {
             0 => classes.values().flat_map(Hours::keys).copied().collect(),
             first => SeqSet::from_range(first..end),
         };
-        let unseen = if self.end == 0 { SeqSet::new() } else { ended.clone() };
-        retentions.keys().for_each(|class| self.add_unseen(*class, &unseen));
+        for class in retentions.keys() {
+            let Unseen { hours, .. } = self.unseen.entry(class.0).or_default();
+            if self.end > 0 {
+                *hours = hours.union(&ended);
+            }
+        }
         self.spans = classes.iter().map(|(class, hours)| (class.0, spans(hours, end, classes.len()))).collect();
         (self.end, self.comparing) = (end, self.comparing.union(&ended));
         ended.iter().next().map(Window)
     }
 
-    fn add_unseen(&mut self, class: Class, hours: &SeqSet) {
-        let unseen = self.unseen.entry(class.0).or_default();
-        *unseen = unseen.union(hours);
-    }
-
-    /// Returns the hours of a class that may have got batches. In a span that has expired in part, the count cannot show that.
-    fn grown(&self, class: Class, hours: &Hours, is_complete: bool) -> SeqSet {
-        let known = self.spans.get(&class.0).map_or(&[(0, 0)][..], Vec::as_slice);
-        let has_begun_to_expire = |span: &Range<u32>| is_complete && !hours.contains_key(&span.start);
-        let spans = ranges(known.iter().map(|(start, _)| *start), self.end).zip(known);
-        let grown = spans.filter(|(span, (_, known))| count(hours, span.clone()) > *known || has_begun_to_expire(span));
-        grown.flat_map(|(span, _)| hours.range(span)).map(|(hour, _)| *hour).collect()
+    /// Returns the hours of a class whose spans have got batches, and raises their counts. If `is_basis`, also returns the other
+    /// hours of spans that have expired in part, in which the count cannot show that.
+    fn grown(&mut self, class: Class, hours: &Hours, is_basis: bool) -> (SeqSet, SeqSet) {
+        let (spans, mut found) =
+            (self.spans.entry(class.0).or_insert_with(|| vec![(0, 0)]), <(SeqSet, SeqSet)>::default());
+        let starts = Vec::from_iter(spans.iter().map(|(start, _)| *start));
+        for (span, (_, known)) in ranges(starts.into_iter(), self.end).zip(spans) {
+            let (now, own) = (count(hours, span.clone()), hours.range(span.clone()).map(|(hour, _)| *hour));
+            if now > *known {
+                (*known, found.0) = (now, found.0.union(&own.collect()));
+            } else if is_basis && !hours.contains_key(&span.start) {
+                found.1 = found.1.union(&own.collect());
+            }
+        }
+        found
     }
 
     /// Returns the first of the waiting hours, if a pass may compare them now.
@@ -99,12 +124,28 @@ impl Arrivals {
     /// Notes the end of a pass. If it has compared waiting hours, further ones wait until `next`.
     pub(super) fn finish(&mut self, next: Timestamp) {
         (self.comparing, self.compare_at) = (SeqSet::new(), self.compare_at.min(next));
-        self.unseen.values_mut().for_each(|unseen| *unseen = unseen.intersection(&self.waiting));
+        for Unseen { hours, revived } in self.unseen.values_mut() {
+            (*hours, *revived) = (hours.intersection(&self.waiting), revived.intersection(&self.waiting));
+        }
+    }
+
+    /// Returns the time at which a pause must end, so that a failed comparison is repeated before its batches expire.
+    pub(super) fn retry_at(&self, now: Timestamp, retentions: &BTreeMap<Class, Duration>) -> Timestamp {
+        let deadlines = retentions.iter().filter_map(|(class, retention)| {
+            let hours = self.unseen.get(&class.0)?.hours.intersection(&self.waiting);
+            let first = hours.iter().find(|hour| now < Window(*hour).end().saturating_add(*retention))?;
+            Some(deadline(first, *retention))
+        });
+        deadlines.min().unwrap_or(Timestamp::MAX).max(now.saturating_add(RETRY_MIN))
     }
 
     /// Returns the first hour of the running pass that may have new lines of the figure.
     pub(super) fn first_unseen(&self) -> Option<Window> {
-        self.unseen.values().filter_map(|unseen| unseen.intersection(&self.comparing).iter().next()).min().map(Window)
+        self.unseen
+            .values()
+            .filter_map(|unseen| unseen.hours.intersection(&self.comparing).iter().next())
+            .min()
+            .map(Window)
     }
 
     /// Returns whether late lines of these hours may have been deleted before a comparison saw them. No count can show that.
@@ -112,7 +153,7 @@ impl Arrivals {
     pub(super) fn may_have_lost(&self, hours: &SeqSet, deleted_before: impl Fn(Class) -> Window) -> bool {
         let uncounted = SeqSet::from_range(self.end..u32::MAX);
         self.unseen.iter().any(|(class, unseen)| {
-            let first = unseen.union(&uncounted).intersection(hours).iter().next();
+            let first = unseen.hours.difference(&unseen.revived).union(&uncounted).intersection(hours).iter().next();
             first.is_some_and(|hour| Window(hour) < deleted_before(Class(*class)))
         })
     }
@@ -135,6 +176,11 @@ impl Arrivals {
 
 /// The number of batches of each hour that has any.
 type Hours = BTreeMap<u32, u64>;
+
+/// Returns the time at which the pause for a grown hour ends.
+fn deadline(hour: u32, retention: Duration) -> Timestamp {
+    Window(hour).start().saturating_add(retention).saturating_sub(BEFORE_EXPIRY)
+}
 
 /// Divides the hours of one of several `classes` into spans. The newest hours grow most often, and the oldest expire next.
 fn spans(hours: &Hours, end: u32, classes: usize) -> Vec<(u32, u64)> {
@@ -159,6 +205,10 @@ const EDGE_HOURS: usize = 8;
 const EVEN_SPANS: usize = 32;
 /// The time before the expiry of a grown hour at which a pause ends.
 const BEFORE_EXPIRY: Duration = Duration::from_mins(30);
+/// Minimum pause before a failed comparison is repeated for that reason.
+const RETRY_MIN: Duration = Duration::from_mins(5);
+/// The time after the end of an hour from which an incomplete census is good enough.
+const INCOMPLETE_MAX: Duration = Duration::from_mins(15);
 
 #[cfg(test)]
 mod tests {
@@ -168,7 +218,7 @@ mod tests {
     fn census(now: u32, late: &[(Class, u32)]) -> Census {
         let mut batches = BTreeMap::from_iter((now - 720..=now).map(|hour| ((Class::DEFAULT, Window(hour)), 1000)));
         late.iter().for_each(|(class, hour)| *batches.entry((*class, Window(*hour))).or_default() += 1);
-        Census { at: Window(now).start(), is_complete: true, batches }
+        Census { at: Window(now).start(), is_complete: true, batches, deleted_before: BTreeMap::new() }
     }
 
     /// Returns the state after the first pass, as another node would read it.
@@ -265,6 +315,53 @@ mod tests {
             arrivals.finish(Timestamp::MAX);
             assert_eq!(lost(&arrivals, Class::DEFAULT), expected);
         }
+    }
+
+    #[test]
+    fn a_deletion_that_began_before_the_census_loses_no_batches() {
+        let deleted_before = BTreeMap::from([(Class::DEFAULT, Window(NOW - 200))]);
+        let (mut importing, mut dropping) = (filled(), filled());
+        let mut census = Census { deleted_before, ..census(NOW + 1, &[(Class::DEFAULT, NOW - 720 + 5)]) };
+        importing.note(&census, None, &month());
+        assert!(importing.waiting.contains(NOW - 720 + 5) && !has_lost(&importing, NOW - 200));
+        census.batches.retain(|(_, hour), _| hour.0 >= NOW - 301);
+        census.at = census.at.saturating_add(RETRY_MIN);
+        importing.note(&census, None, &month());
+        assert!(has_lost(&importing, NOW - 200), "the imported batch is gone, too");
+        dropping.note(&census, None, &month());
+        assert!(dropping.waiting.contains(NOW - 300) && !has_lost(&dropping, NOW - 200));
+    }
+
+    #[test]
+    fn an_incomplete_census_reports_a_batch_once_and_delays_no_hour_for_long() {
+        let mut arrivals = filled();
+        for (minutes, ended, waiting) in [(0, None, Some(NOW - 3)), (1, None, None), (15, Some(NOW), None)] {
+            let at = Window(NOW + 1).start().saturating_add(Duration::from_mins(minutes));
+            let census = Census { at, is_complete: false, ..census(NOW + 1, &[(Class::DEFAULT, NOW - 3)]) };
+            assert_eq!(arrivals.note(&census, None, &month()), ended.map(Window));
+            assert_eq!(arrivals.begin(Timestamp::MAX), waiting.map(Window));
+            arrivals.finish(Timestamp::MAX);
+        }
+        assert!(!has_lost(&arrivals, NOW + 1));
+    }
+
+    #[test]
+    fn a_failed_comparison_is_repeated_before_its_batches_expire() {
+        let mut arrivals = filled();
+        arrivals.note(&census(NOW + 1, &[(Class::DEFAULT, NOW - 718)]), None, &month());
+        arrivals.begin(Timestamp::MAX);
+        arrivals.repeat(&SeqSet::from_range(0..NOW));
+        let at = |minutes| Window(NOW + 1).start().saturating_add(Duration::from_mins(minutes));
+        let retries = [0, 60, 120].map(|minutes| arrivals.retry_at(at(minutes), &month()));
+        assert_eq!(retries, [at(30), at(65), Timestamp::MAX]);
+    }
+
+    fn month() -> BTreeMap<Class, Duration> {
+        BTreeMap::from([(Class::DEFAULT, Duration::from_hours(720))])
+    }
+
+    fn has_lost(arrivals: &Arrivals, deleted_before: u32) -> bool {
+        arrivals.may_have_lost(&SeqSet::from_range(0..u32::MAX), |_| Window(deleted_before))
     }
 
     const NOW: u32 = 500_000;
