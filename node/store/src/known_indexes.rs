@@ -41,8 +41,8 @@ struct State {
     changed: BTreeMap<Window, u64>,
     /// The same for the windows that `changed` lacks.
     oldest: u64,
-    /// When a reader last made room.
-    swept: Instant,
+    /// When a reader has last found nothing more to evict.
+    exhausted: Instant,
 }
 
 struct Known {
@@ -55,7 +55,7 @@ impl KnownIndexes {
     /// Returns an empty cache of about `bytes_max` bytes.
     pub(crate) fn new(bytes_max: usize) -> Self {
         let (known, bytes, changed, oldest) = Default::default();
-        Self { state: Mutex::new(State { known, bytes, changed, oldest, swept: Instant::now() }), bytes_max }
+        Self { state: Mutex::new(State { known, bytes, changed, oldest, exhausted: Instant::now() }), bytes_max }
     }
 
     /// Returns a part as it is in a snapshot. `read` decodes it from there, and also returns its size in memory.
@@ -70,10 +70,8 @@ impl KnownIndexes {
         }
         let (value, bytes) = read().map(|(value, bytes)| (Arc::new(value), bytes + PART_BYTES))?;
         let state = &mut *self.state.lock();
-        // The parts of this reader stay. Otherwise, a query with too many would replace each one before its next run needs it.
-        if state.bytes + bytes > self.bytes_max && state.swept < moment.taken {
-            state.retain(|used| used >= moment.taken);
-            state.swept = Instant::now();
+        if state.bytes + bytes > self.bytes_max && state.exhausted < moment.taken {
+            state.evict(bytes.max(self.bytes_max / EVICTED_PARTS), moment);
         }
         if state.bytes + bytes <= self.bytes_max && state.is_current(moment, key.0) {
             let replaced = state.known.insert(key, Known { value: value.clone(), bytes, used: Instant::now() });
@@ -119,8 +117,27 @@ impl State {
         self.changed.insert(window, RUNNING);
         let own = self.known.range((window, IndexPart::Cover)..).take_while(|((other, _), _)| *other == window);
         for key in Vec::from_iter(own.map(|(key, _)| key.clone())) {
-            self.bytes -= self.known.remove(&key).map_or(0, |known| known.bytes);
+            self.remove(&key);
         }
+    }
+
+    /// Frees about this many bytes, the least recently used first. The parts of the reader stay. Otherwise, a query with too many
+    /// would replace each one before its next run needs it.
+    fn evict(&mut self, mut bytes: usize, reader: Moment) {
+        let mut older = Vec::from_iter(self.known.iter().filter(|(_, known)| known.used < reader.taken));
+        older.sort_by_key(|(_, known)| known.used);
+        let mut keys = Vec::from_iter(older.into_iter().map(|(key, _)| key.clone())).into_iter();
+        while bytes > 0 {
+            let Some(key) = keys.next() else { return self.exhausted = Instant::now() };
+            bytes = bytes.saturating_sub(self.remove(&key));
+        }
+    }
+
+    /// Returns the size of the removed part.
+    fn remove(&mut self, key: &(Window, IndexPart)) -> usize {
+        let bytes = self.known.remove(key).map_or(0, |known| known.bytes);
+        self.bytes -= bytes;
+        bytes
     }
 
     fn retain(&mut self, is_kept: impl Fn(Instant) -> bool) {
@@ -133,6 +150,8 @@ impl State {
 const RUNNING: u64 = u64::MAX;
 /// Maximum remembered changes. Beyond it, all are forgotten, and running readers do without the cache.
 const CHANGED_MAX: usize = 1 << 10;
+/// A full cache frees one of this many parts of its size at a time.
+const EVICTED_PARTS: usize = 8;
 /// Estimated memory for the key and the allocations of a part.
 const PART_BYTES: usize = 256;
 
@@ -169,6 +188,7 @@ mod tests {
         let run = |moment, windows: std::ops::Range<u32>| Vec::from_iter(windows.map(|it| read(&known, moment, it)));
         assert_eq!([run(at(1), 0..5), run(at(2), 0..5)], [[1; 5], [1, 1, 1, 2, 2]]);
         assert_eq!([run(at(3), 5..8), run(at(4), 5..8)], [[3; 3], [3; 3]]);
+        assert_eq!([run(at(5), 9..10), run(at(6), 6..8)], [vec![5], vec![3, 3]], "one miss evicts little");
         assert_eq!(known.state.lock().bytes, 3_000);
     }
 }
