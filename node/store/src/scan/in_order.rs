@@ -30,7 +30,7 @@ pub(crate) fn in_order<T: Sync, R: Send>(
     let (began, on_disk, mut next) = (Instant::now(), cores::time_on_disk(), 0);
     let (alone, threads, if_slow) = match pace {
         Pace::Cores { alone, if_slow } => (Some(alone).filter(|alone| !alone.is_zero()), cores::count(), if_slow),
-        Pace::Waiting { threads } => (None, threads.max(cores::count()), 0),
+        Pace::Slow { threads } | Pace::Waiting { threads } => (None, threads.max(cores::count()), 0),
     };
     let is_alone = |next| next + 1 == items.len() || alone.is_some_and(|alone| next == 0 || began.elapsed() < alone);
     while next < items.len() && is_alone(next) {
@@ -75,7 +75,9 @@ pub(crate) enum Pace {
     /// One for each core, after the calling thread has worked alone for this time, and on one item unless it is zero.
     /// `if_slow` threads work if the disk turns out to be slow.
     Cores { alone: Duration, if_slow: usize },
-    /// This many, or fewer if other calls run, because the threads mostly wait for the network or the disk.
+    /// This many from the start, because the disk is known to be slow.
+    Slow { threads: usize },
+    /// This many, or fewer if other calls run, because the threads mostly wait for the network.
     Waiting { threads: usize },
 }
 
@@ -93,7 +95,7 @@ impl Pace {
     fn of_small_reads(view: &View<'_>, alone: Duration) -> Self {
         match (view.foreign(), view.delays.latency()) {
             (None, Latency::Memory) => Self::Cores { alone, if_slow: SLOW_INDEX_THREADS },
-            (None, Latency::Disk | Latency::Network) => Self::Waiting { threads: SLOW_INDEX_THREADS },
+            (None, Latency::Disk | Latency::Network) => Self::Slow { threads: SLOW_INDEX_THREADS },
             (Some(_), _) => Self::Waiting { threads: INDEX_THREADS },
         }
     }
@@ -103,8 +105,9 @@ impl Pace {
         let fitting = (BLOCKS_BYTES_MAX / raw_bytes.max(1)) as usize;
         match (view.foreign(), view.delays.latency()) {
             (None, Latency::Memory) => Self::Cores { alone, if_slow: BLOCK_THREADS },
-            (None, Latency::Disk) | (Some(_), _) => Self::Waiting { threads: BLOCK_THREADS },
-            (None, Latency::Network) => Self::Waiting { threads: fitting.clamp(BLOCK_THREADS, NETWORK_BLOCK_THREADS) },
+            (None, Latency::Disk) => Self::Slow { threads: BLOCK_THREADS },
+            (None, Latency::Network) => Self::Slow { threads: fitting.clamp(BLOCK_THREADS, NETWORK_BLOCK_THREADS) },
+            (Some(_), _) => Self::Waiting { threads: BLOCK_THREADS },
         }
     }
 
@@ -112,14 +115,14 @@ impl Pace {
     pub(crate) fn chunk(self, most: usize) -> usize {
         match self {
             Self::Cores { .. } => most,
-            Self::Waiting { .. } => most.div_ceil(INDEX_THREADS),
+            Self::Slow { .. } | Self::Waiting { .. } => most.div_ceil(INDEX_THREADS),
         }
     }
 
     /// Returns the number of running calls with several threads at this pace.
     fn calls(self) -> &'static AtomicUsize {
         match self {
-            Self::Cores { .. } => &CALLS,
+            Self::Cores { .. } | Self::Slow { .. } => &CALLS,
             Self::Waiting { .. } => &WAITING_CALLS,
         }
     }
@@ -127,16 +130,14 @@ impl Pace {
     /// Returns for how many items a call may have results or running work. Each can have the size of a block.
     fn results_max(self, is_slow: bool) -> usize {
         let calls = self.calls().load(Ordering::Relaxed).max(1);
-        let threads = if let Self::Cores { if_slow, .. } = self
-            && is_slow
-        {
-            if_slow
-        } else {
-            0
+        let threads = match self {
+            Self::Cores { if_slow, .. } if is_slow => if_slow,
+            Self::Slow { threads } => threads,
+            Self::Cores { .. } | Self::Waiting { .. } => 0,
         };
         let most = cores::count().max(threads) + RESULTS_AHEAD;
         match self {
-            Self::Cores { .. } => (2 * most).div_ceil(calls).min(most),
+            Self::Cores { .. } | Self::Slow { .. } => (2 * most).div_ceil(calls).min(most),
             Self::Waiting { threads } => threads.max(most).div_ceil(calls),
         }
     }

@@ -56,7 +56,7 @@ pub(crate) fn streams(
     };
     _ = match Pace::of_indexes(view) {
         Pace::Cores { .. } => segments.iter().map(find).enumerate().try_for_each(|(at, found)| add(at, found)),
-        pace @ Pace::Waiting { .. } => in_order(pace, &segments, &find, &mut add),
+        pace @ (Pace::Slow { .. } | Pace::Waiting { .. }) => in_order(pace, &segments, &find, &mut add),
     };
     listing.streams.iter().for_each(|(labels, _)| sink(labels));
     listing.findings.finish()

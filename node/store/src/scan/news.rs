@@ -78,7 +78,7 @@ pub(crate) fn news(view: &View<'_>, request: NewsRequest<'_>) -> News {
     };
     _ = match Pace::of_indexes(view) {
         Pace::Cores { .. } => segments.iter().map(find).enumerate().try_for_each(|(at, found)| add(at, found)),
-        pace @ Pace::Waiting { .. } => in_order(pace, &segments, &find, &mut add),
+        pace @ (Pace::Slow { .. } | Pace::Waiting { .. }) => in_order(pace, &segments, &find, &mut add),
     };
     let Collector { batches, streams, findings, .. } = collector;
     let footprints = streams.into_iter().map(|stream| stream.footprints).filter(|list| !list.is_empty()).collect();
