@@ -219,6 +219,7 @@ fn a_scan_keeps_the_index_of_its_snapshot_while_others_use_the_next() {
     let before = db.view();
     assert_eq!(streams(&before), 200);
     store(&world, 4, [(222, at(1), Vec::new(), String::new())].into_iter());
+    assert_eq!(streams(&db.view()), 200);
     index(&world);
     assert_eq!([&before, &db.view(), &before].map(streams), [200, 201, 200]);
 }
