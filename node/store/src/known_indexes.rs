@@ -37,7 +37,7 @@ pub(crate) struct Moment {
 struct State {
     known: BTreeMap<(Window, IndexPart), Known>,
     bytes: usize,
-    /// A write that is not before the last change of each window, or [`RUNNING`].
+    /// For each window, RocksDB's last write at the end of its latest change, or [`RUNNING`].
     changed: BTreeMap<Window, u64>,
     /// The same for the windows that `changed` lacks.
     oldest: u64,

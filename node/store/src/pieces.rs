@@ -201,7 +201,7 @@ impl Storage for StoredPart<'_> {
     }
 
     fn expect_most(&self) {
-        // The shapes of a few lines are a small part of a large block.
+        // Large blocks are read on demand, because a few lines need only some of their columns.
         if self.len <= JOINED_BYTES_MAX {
             (0..self.pieces.len()).for_each(|at| _ = self.read_ahead(at, self.pieces.len() - 1));
         }

@@ -259,7 +259,6 @@ impl Scan<'_> {
             (flow, found)
         };
         planner.compared.write().clear();
-        // One window can take long, so the other cores do not wait for it.
         let (pace, mut done) = (Pace::of_windows(planner.view), HashSet::<_, RandomState>::default());
         // Most windows of a long range take less time than passing a result between threads.
         let chunks = Vec::from_iter(windows.chunks(windows.len().div_ceil(ROUND_CHUNKS).max(1)));

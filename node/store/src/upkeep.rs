@@ -1,4 +1,4 @@
-//! What packing, reclaiming and erasing remember between their runs.
+//! The state that the jobs for packs, free space and erasures keep in memory between their runs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;

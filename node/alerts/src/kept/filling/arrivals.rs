@@ -37,7 +37,7 @@ pub(super) struct Arrivals {
 struct Unseen {
     /// Those of the compared and waiting hours in which it may have got batches.
     hours: SeqSet,
-    /// Those of them that had been deleted before, and still have the new batches. An import can cause that.
+    /// The `hours` that got batches after their deletion, as from an import, and still have them.
     revived: SeqSet,
 }
 
