@@ -5,6 +5,7 @@
 //! same memory, but without waiting: if there is none, they return fewer groups at a time.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use logmesh_logql::{Budget, Pool};
@@ -42,6 +43,8 @@ pub struct Memory {
     kibibytes: Arc<Semaphore>,
     kibibytes_max: usize,
     held: Mutex<OwnedSemaphorePermit>,
+    /// The kibibytes for which the scans of this query wait.
+    awaited: AtomicUsize,
     /// See [`Admission::excess`].
     excess: Arc<Semaphore>,
     exceeding: Mutex<Option<OwnedSemaphorePermit>>,
@@ -109,12 +112,8 @@ impl Admission {
             let _turn = readers.turn().await;
             let query = self.queries.clone().acquire_owned().await.ok()?;
             let held = self.kibibytes.clone().acquire_many_owned(FIRST_KIBIBYTES).await.ok()?;
-            let (kibibytes, kibibytes_max) = (self.kibibytes.clone(), self.kibibytes_max);
-            let (excess, exceeding) = (self.excess.clone(), Mutex::default());
-            Some(Admitted {
-                query: Mutex::new(query),
-                memory: Memory { kibibytes, kibibytes_max, held: Mutex::new(held), excess, exceeding, _slots: slots },
-            })
+            let memory = Memory::new(held, self.kibibytes_max, &self.excess, slots);
+            Some(Admitted { query: Mutex::new(query), memory })
         };
         Ok(timeout_at(deadline, admitted).await.ok().flatten())
     }
@@ -126,7 +125,9 @@ impl Admitted {
     pub(super) async fn reserve(&self, bytes: usize) -> Result<(), NoMemory> {
         let memory = &self.memory;
         let more = bytes.div_ceil(1 << 10);
-        if memory.held.lock().num_permits() + more > memory.kibibytes_max {
+        // Without this sum, two scans of one query would wait for each other's memory.
+        let (awaited, _awaiting) = (memory.awaited.fetch_add(more, Ordering::Relaxed), Awaiting(&memory.awaited, more));
+        if memory.held.lock().num_permits() + awaited + more > memory.kibibytes_max {
             return Err(NoMemory::TooLarge);
         }
         let more = u32::try_from(more).map_err(|_| NoMemory::TooLarge)?;
@@ -179,10 +180,8 @@ impl Admitted {
 
     /// Returns the permission for a further scan of this query, which reserves its own memory.
     pub(super) fn beside(&self) -> Self {
-        let Memory { kibibytes, kibibytes_max, held, .. } = &self.memory;
-        let (kibibytes, held) = (kibibytes.clone(), Mutex::new(take_part(&mut held.lock(), 0)));
-        let (excess, exceeding) = (self.memory.excess.clone(), Mutex::default());
-        let memory = Memory { kibibytes, kibibytes_max: *kibibytes_max, held, excess, exceeding, _slots: Vec::new() };
+        let Memory { kibibytes_max, held, excess, .. } = &self.memory;
+        let memory = Memory::new(take_part(&mut held.lock(), 0), *kibibytes_max, excess, Vec::new());
         Self { query: Mutex::new(take_part(&mut self.query.lock(), 0)), memory }
     }
 
@@ -194,6 +193,12 @@ impl Admitted {
 }
 
 impl Memory {
+    fn new(held: OwnedSemaphorePermit, kibibytes_max: usize, excess: &Arc<Semaphore>, slots: Vec<Slot>) -> Self {
+        let (kibibytes, (awaited, exceeding)) = (held.semaphore().clone(), Default::default());
+        let (held, excess) = (Mutex::new(held), excess.clone());
+        Self { kibibytes, kibibytes_max, held, awaited, excess, exceeding, _slots: slots }
+    }
+
     /// Returns whether the query holds this much now, or may exceed the memory.
     fn try_hold(&self, kibibytes: usize) -> bool {
         let (mut held, mut exceeding) = (self.held.lock(), self.exceeding.lock());
@@ -212,6 +217,15 @@ impl Memory {
         drop(held.split(excess));
         // An answer is usually a little larger than its result. That alone must not let a slow client delay others.
         self.exceeding.lock().take_if(|_| kibibytes <= ANSWER_COPIES * held.num_permits());
+    }
+}
+
+/// Subtracts its kibibytes from [`Memory::awaited`] when a wait ends or is cancelled.
+struct Awaiting<'a>(&'a AtomicUsize, usize);
+
+impl Drop for Awaiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Ordering::Relaxed);
     }
 }
 
@@ -390,6 +404,22 @@ mod tests {
         assert_eq!(free(), 10);
         drop(query);
         assert_eq!(free(), 16);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_query_does_not_wait_for_its_own_memory() {
+        let admission = Admission::new(9, 8 << 20);
+        let query = admit(&admission).await.unwrap();
+        let loan = query.loan();
+        assert!(loan.try_take(3 << 20));
+        loan.give_back(3 << 20);
+        let local = tokio::select! {
+            biased;
+            remote = query.reserve(5 << 20) => panic!("{remote:?}"),
+            local = query.reserve_after(&loan, 3 << 20) => local,
+        };
+        assert_eq!(local, Err(NoMemory::TooLarge));
+        assert_eq!(query.reserve(4 << 20).await, Ok(()), "the cancelled wait no longer counts");
     }
 
     #[tokio::test(start_paused = true)]
