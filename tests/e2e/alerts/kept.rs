@@ -227,8 +227,7 @@ fn a_sample_stays_incomplete_if_its_late_lines_expire_before_their_comparison() 
     eventually(LONG_TIMEOUT, "the lines have expired", || (past.of_logs(&admin) == json!([])).then_some(()));
     assert_eq!(states(&past.kept(&admin, "")), "giii");
 
-    // A late line that expires soon ends the pause. A restored mesh knows only the stored marks.
-    past.push_late(&admin, "default", now_nanos() / SECOND / 3600 * 3600 - 1 - past.start);
+    // A restored mesh knows only the stored marks, so they must not wait for the end of the pause.
     let backup = mesh.directory().join("backup").display().to_string();
     eventually(LONG_TIMEOUT, "the samples have marks", || {
         admin.run(&format!("backup --to {backup}"));

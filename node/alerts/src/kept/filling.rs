@@ -160,6 +160,8 @@ impl Filling<'_> {
         {
             progress.pass_from(judge.figure.number(hour.start()));
         }
+        let retention = self.keeper.policies.retention();
+        progress.arrivals.note_deletions(|class| retention.deleted_before(class));
         if progress.pass.is_none()
             && let Some(hour) = progress.arrivals.begin(judge.now)
         {

@@ -30,6 +30,8 @@ pub(super) struct Arrivals {
     compare_at: Timestamp,
     /// For each class that the figure reads.
     unseen: BTreeMap<u8, Unseen>,
+    /// The hours whose loss has ended a pause. Each does so only once.
+    lost: SeqSet,
 }
 
 /// The batches of a class that no comparison has seen.
@@ -114,6 +116,15 @@ impl Arrivals {
         found
     }
 
+    /// Ends the pause if unseen batches were deleted. A backup has only the marks that a comparison has stored.
+    pub(super) fn note_deletions(&mut self, deleted_before: impl Fn(Class) -> Window) {
+        let lost = self.lost(deleted_before).intersection(&self.waiting);
+        if !lost.difference(&self.lost).is_empty() {
+            self.compare_at = Timestamp::MIN;
+        }
+        self.lost = lost;
+    }
+
     /// Returns the first of the waiting hours, if a pass may compare them now.
     pub(super) fn begin(&mut self, now: Timestamp) -> Option<Window> {
         let first = self.waiting.iter().next().filter(|_| self.compare_at <= now)?;
@@ -129,14 +140,16 @@ impl Arrivals {
         }
     }
 
-    /// Returns the time at which a pause must end, so that a failed comparison is repeated before its batches expire.
+    /// Returns the time at which a pause must end, so that a failed comparison is repeated before its batches expire, and soon
+    /// after their loss.
     pub(super) fn retry_at(&self, now: Timestamp, retentions: &BTreeMap<Class, Duration>) -> Timestamp {
         let deadlines = retentions.iter().filter_map(|(class, retention)| {
             let hours = self.unseen.get(&class.0)?.hours.intersection(&self.waiting);
             let first = hours.iter().find(|hour| now < Window(*hour).end().saturating_add(*retention))?;
             Some(deadline(first, *retention))
         });
-        deadlines.min().unwrap_or(Timestamp::MAX).max(now.saturating_add(RETRY_MIN))
+        let after_loss = (!self.lost.intersection(&self.waiting).is_empty()).then_some(now);
+        deadlines.chain(after_loss).min().unwrap_or(Timestamp::MAX).max(now.saturating_add(RETRY_MIN))
     }
 
     /// Returns the first hour of the running pass that may have new lines of the figure.
@@ -151,10 +164,14 @@ impl Arrivals {
     /// Returns whether late lines of these hours may have been deleted before a comparison saw them. No count can show that.
     /// `deleted_before` returns the first hour of a class that has all its records.
     pub(super) fn may_have_lost(&self, hours: &SeqSet, deleted_before: impl Fn(Class) -> Window) -> bool {
+        !self.lost(deleted_before).intersection(hours).is_empty()
+    }
+
+    fn lost(&self, deleted_before: impl Fn(Class) -> Window) -> SeqSet {
         let uncounted = SeqSet::from_range(self.end..u32::MAX);
-        self.unseen.iter().any(|(class, unseen)| {
-            let first = unseen.hours.difference(&unseen.revived).union(&uncounted).intersection(hours).iter().next();
-            first.is_some_and(|hour| Window(hour) < deleted_before(Class(*class)))
+        self.unseen.iter().fold(SeqSet::new(), |lost, (class, unseen)| {
+            let deleted = SeqSet::from_range(0..deleted_before(Class(*class)).0);
+            lost.union(&unseen.hours.difference(&unseen.revived).union(&uncounted).intersection(&deleted))
         })
     }
 
@@ -354,6 +371,20 @@ mod tests {
         let at = |minutes| Window(NOW + 1).start().saturating_add(Duration::from_mins(minutes));
         let retries = [0, 60, 120].map(|minutes| arrivals.retry_at(at(minutes), &month()));
         assert_eq!(retries, [at(30), at(65), Timestamp::MAX]);
+    }
+
+    #[test]
+    fn a_loss_ends_a_pause_once_and_shortens_the_next() {
+        let (mut arrivals, now) =
+            (Arrivals { compare_at: Window(NOW + 9).start(), ..filled() }, Window(NOW + 1).start());
+        arrivals.note(&census(NOW + 1, &[(Class::DEFAULT, NOW - 3)]), None, &month());
+        for (deleted_before, expected) in [(NOW - 3, None), (NOW - 2, Some(Window(NOW - 3))), (NOW - 1, None)] {
+            arrivals.note_deletions(|_| Window(deleted_before));
+            assert_eq!(arrivals.begin(now), expected);
+            arrivals.repeat(&SeqSet::from_range(0..NOW));
+            arrivals.finish(Window(NOW + 9).start());
+        }
+        assert_eq!(arrivals.retry_at(now, &month()), now.saturating_add(RETRY_MIN));
     }
 
     fn month() -> BTreeMap<Class, Duration> {
