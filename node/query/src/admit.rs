@@ -43,6 +43,8 @@ pub struct Memory {
     kibibytes: Arc<Semaphore>,
     kibibytes_max: usize,
     held: Mutex<OwnedSemaphorePermit>,
+    /// The part of the first kibibytes of `held` that no result uses.
+    unused: Mutex<usize>,
     /// The kibibytes for which the scans of this query wait.
     awaited: AtomicUsize,
     /// See [`Admission::excess`].
@@ -124,12 +126,14 @@ impl Admitted {
     /// for each other's memory, the first one to time out frees its memory for the others.
     pub(super) async fn reserve(&self, bytes: usize) -> Result<(), NoMemory> {
         let memory = &self.memory;
-        let more = bytes.div_ceil(1 << 10);
-        // Without this sum, two scans of one query would wait for each other's memory.
-        let (awaited, _awaiting) = (memory.awaited.fetch_add(more, Ordering::Relaxed), Awaiting(&memory.awaited, more));
-        if memory.held.lock().num_permits() + awaited + more > memory.kibibytes_max {
-            return Err(NoMemory::TooLarge);
+        // A small query must not queue behind a large one, which may wait for its memory.
+        let more = memory.beyond_unused(bytes.div_ceil(1 << 10));
+        if more == 0 {
+            return Ok(());
         }
+        memory.check_fits(more)?;
+        memory.awaited.fetch_add(more, Ordering::Relaxed);
+        let _awaiting = Awaiting(&memory.awaited, more);
         let more = u32::try_from(more).map_err(|_| NoMemory::TooLarge)?;
         let permit = timeout(MEMORY_WAIT, memory.kibibytes.clone().acquire_many_owned(more)).await;
         let Ok(Ok(permit)) = permit else { return Err(NoMemory::Busy) };
@@ -163,6 +167,7 @@ impl Admitted {
     /// Like [`Admitted::reserve`], for the result of a scan. Uses the memory of its loan first.
     pub(super) async fn reserve_after(&self, loan: &Loan, bytes: usize) -> Result<(), NoMemory> {
         let kept = take_part(&mut loan.end_scan(), bytes.div_ceil(1 << 10));
+        self.memory.check_fits(kept.num_permits())?;
         let missing = bytes.saturating_sub(kept.num_permits() << 10);
         self.memory.held.lock().merge(kept);
         self.reserve(missing).await
@@ -171,11 +176,14 @@ impl Admitted {
     /// Releases the memory of results that the query has dropped.
     pub(super) fn release(&self) {
         self.memory.shrink(FIRST_KIBIBYTES as usize);
+        *self.memory.unused.lock() = self.memory.held.lock().num_permits();
     }
 
     /// Releases the memory of one result that the query has dropped.
     pub(super) fn give_back(&self, kibibytes: usize) {
-        drop(take_part(&mut self.memory.held.lock(), kibibytes));
+        let held = &mut *self.memory.held.lock();
+        let beyond_first = held.num_permits().saturating_sub(FIRST_KIBIBYTES as usize);
+        drop(take_part(held, kibibytes.min(beyond_first)));
     }
 
     /// Returns the permission for a further scan of this query, which reserves its own memory.
@@ -195,8 +203,23 @@ impl Admitted {
 impl Memory {
     fn new(held: OwnedSemaphorePermit, kibibytes_max: usize, excess: &Arc<Semaphore>, slots: Vec<Slot>) -> Self {
         let (kibibytes, (awaited, exceeding)) = (held.semaphore().clone(), Default::default());
-        let (held, excess) = (Mutex::new(held), excess.clone());
-        Self { kibibytes, kibibytes_max, held, awaited, excess, exceeding, _slots: slots }
+        let (unused, held, excess) = (Mutex::new(held.num_permits()), Mutex::new(held), excess.clone());
+        Self { kibibytes, kibibytes_max, held, unused, awaited, excess, exceeding, _slots: slots }
+    }
+
+    /// Takes up to `kibibytes` of the unused memory, and returns how many are still missing.
+    fn beyond_unused(&self, kibibytes: usize) -> usize {
+        let unused = &mut *self.unused.lock();
+        let taken = kibibytes.min(*unused);
+        *unused -= taken;
+        kibibytes - taken
+    }
+
+    /// Fails if the query could not get `kibibytes` more even if it ran alone. Otherwise, two of its scans would wait for each
+    /// other's memory.
+    fn check_fits(&self, kibibytes: usize) -> Result<(), NoMemory> {
+        let claimed = self.held.lock().num_permits() + self.awaited.load(Ordering::Relaxed);
+        if claimed + kibibytes > self.kibibytes_max { Err(NoMemory::TooLarge) } else { Ok(()) }
     }
 
     /// Returns whether the query holds this much now, or may exceed the memory.
@@ -374,10 +397,10 @@ mod tests {
     async fn the_memory_of_queries_is_limited() {
         let admission = Admission::new(9, 4 << 20);
         let large = admit(&admission).await.unwrap();
-        assert_eq!(large.reserve(2 << 20).await, Ok(()));
+        assert_eq!(large.reserve(3 << 20).await, Ok(()));
         let other = admit(&admission).await.unwrap();
         assert!(admit(&admission).await.is_none());
-        assert_eq!(other.reserve(1).await, Err(NoMemory::Busy));
+        assert_eq!(other.reserve((1 << 20) + 1).await, Err(NoMemory::Busy));
         assert_eq!(large.reserve(2 << 20).await, Err(NoMemory::TooLarge));
         large.release();
         assert_eq!(other.reserve(1 << 20).await, Ok(()));
@@ -413,13 +436,17 @@ mod tests {
         let loan = query.loan();
         assert!(loan.try_take(3 << 20));
         loan.give_back(3 << 20);
-        let local = tokio::select! {
-            biased;
-            remote = query.reserve(5 << 20) => panic!("{remote:?}"),
-            local = query.reserve_after(&loan, 3 << 20) => local,
-        };
-        assert_eq!(local, Err(NoMemory::TooLarge));
-        assert_eq!(query.reserve(4 << 20).await, Ok(()), "the cancelled wait no longer counts");
+        let results = tokio::join!(biased; query.reserve(6 << 20), query.reserve_after(&loan, 3 << 20));
+        assert_eq!(results, (Ok(()), Err(NoMemory::TooLarge)));
+        assert_eq!(query.reserve(2 << 20).await, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_small_query_does_not_wait_behind_a_large_one() {
+        let admission = Admission::new(9, 8 << 20);
+        let (large, small) = (admit(&admission).await.unwrap(), admit(&admission).await.unwrap());
+        let small = async move { small.reserve(1 << 10).await };
+        assert_eq!(tokio::join!(biased; large.reserve(8 << 20), small), (Ok(()), Ok(())));
     }
 
     #[tokio::test(start_paused = true)]
@@ -427,7 +454,7 @@ mod tests {
         let admission = Admission::new(9, 8 << 20);
         let (first, second) = (admit(&admission).await.unwrap(), admit(&admission).await.unwrap());
         let grow = async |query: Admitted| {
-            for _ in 0..5 {
+            for _ in 0..6 {
                 query.reserve(1 << 20).await?;
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }

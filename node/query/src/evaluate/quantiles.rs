@@ -142,7 +142,8 @@ fn lacks_memory(error: &QueryError) -> bool {
     let words = |text: String| text.replace(|letter: char| letter.is_ascii_digit(), "");
     let causes =
         [EvalError::MemoryMax(0).to_string(), NoMemory::TooLarge.to_string(), AnswerError::TooLarge.to_string()];
-    causes.map(words).contains(&words(error.to_string()))
+    // Smaller parts also fit next to other queries.
+    causes.map(words).contains(&words(error.to_string())) || *error == NoMemory::Busy.into()
 }
 
 /// The number of parts into which steps are divided if they need too much memory.
