@@ -43,6 +43,7 @@ TARGETS = {
     "reading": Target("questions that read lines", "ms", 1.5, 0.5, slack=5),
     "cpu": Target("CPU time to store", "s", 0.5, 0.3),
     "disk": Target("disk", "MB", 0.8, 0.6),
+    "growth": Target("against a tenth of the records", "ms", 12, slack=20),
     "mesh": Target("CPU time of all members, against one node", "ms", 2, slack=20),
     "reads": Target("reads of a cold question, against 500", "reads", 1),
     "slow": Target("cold with 1 ms added to each read, against cold", "ms", 2, slack=50),
@@ -156,6 +157,9 @@ def main() -> int:
                     kind.name: partial(kind, binary, logs.directory / kind.name) for kind, binary in binaries.items()
                 }
                 compare(binaries[Logmesh], logs, starts, table)
+                if name == "busy":
+                    tenth = Cluster(directory.with_name(f"busy-{millions / 10:g}M"), millions / 10, seconds / 10)
+                    compare_growth(binaries[Logmesh], tenth, logs, table)
     if millions := arguments.mesh:
         with TemporaryDirectory(prefix="cluster-", dir=arguments.directory) as temporary:
             directory = (arguments.keep or Path(temporary)) / f"busy-{millions:g}M"
@@ -218,6 +222,21 @@ def compare_words(node: Server, logs: Cluster, query: Query, table: Report) -> N
         kind = f"{logs.directory.name}, {name}"
         table.add(Row(kind, query.name, TARGETS["words"], values, query.held_out, typed.milliseconds))
         check_answers(table, kind, query, {node.name: typed, name: timing})
+
+
+def compare_growth(binary: Path, tenth: Cluster, logs: Cluster, table: Report) -> None:
+    with closing(Logmesh(binary, tenth.directory / Logmesh.name)) as small:
+        tenth.store(binary, small)
+        small.stop()
+    with ExitStack() as stack:
+        nodes = {it: stack.enter_context(closing(Logmesh(binary, it.directory / Logmesh.name))) for it in (tenth, logs)}
+        for size, node in nodes.items():
+            node.settle_fully()
+            size.choose_values(node)
+        for _, query in questions_about(logs):
+            few, many = (measure(node, size, query, query.logql).milliseconds for size, node in nodes.items())
+            kind = f"{logs.directory.name}, against {tenth.directory.name}"
+            table.add(Row(kind, query.name, TARGETS["growth"], {Logmesh.name: many}, query.held_out, few))
 
 
 def compare_mesh(binary: Path, logs: Cluster, count: int, table: Report) -> None:

@@ -19,7 +19,7 @@ HEAD = """# Figures for 3,000 pods
 - Systems: {systems}
 
 The ratio is Logmesh's value divided by the other one, so lower is better. A row that misses its target is bold.
-Questions with † were chosen after the first tuning.
+Questions with † were chosen after the tuning.
 """
 # The positions in the plot: the ratio 1, the distance between powers of ten, the first row, and the height of a row.
 MIDDLE, DECADE, TOP, ROW_HEIGHT = 580, 110, 64, 26
