@@ -66,9 +66,6 @@ SERVICE = "refund-api"
 class Cluster(Logs):
     """Logs that end at a full hour, and the directory of their stores."""
 
-    # Whether the last call of `store` has sent anything.
-    has_sent = False
-
     def __init__(self, directory: Path, millions: float, seconds: float, senders: int = 1) -> None:
         directory.mkdir(parents=True, exist_ok=True)
         self.directory, self.size = directory, round(millions * 1e6 * LINE_BYTES)
@@ -83,10 +80,10 @@ class Cluster(Logs):
             (self.directory / name).write_text(str(value))
         return int((self.directory / name).read_text())
 
-    def store(self, binary: Path, system: Server) -> float:
-        """Sends the slices that a system lacks, `count` from each sender. Returns its CPU seconds for all slices."""
+    def store(self, binary: Path, system: Server) -> tuple[float, int]:
+        """Sends the slices that a system lacks. Returns its CPU seconds and its peak of memory, for all slices."""
         progress, count = self.directory / f"{system.name}.json", math.ceil(self.size / SLICE_BYTES / self.senders)
-        sent, seconds = json.loads(progress.read_text()) if progress.exists() else (0, 0)
+        sent, seconds, peak = json.loads(progress.read_text()) if progress.exists() else (0, 0, 0)
         total = count * self.senders
         borders = [self.start + (self.end - self.start) * at // total for at in range(total + 1)]
 
@@ -94,6 +91,11 @@ class Cluster(Logs):
             # Seeds that differ by a multiple of 65,536 have the same hosts.
             options = ["--seed", str(at << 16), "--clients", "1", "--to", system.push_url]
             generate(binary, "cluster", self.size // total, range(borders[at], borders[at + 1]), *options)
+
+        def save(done: int) -> tuple[float, int]:
+            costs = seconds + system.cpu_seconds(), max(peak, system.peak_bytes())
+            progress.write_text(json.dumps([done, *costs]))
+            return costs
 
         for at in range(sent, count):
             if shutil.disk_usage(self.directory).free < FREE_BYTES_MIN:
@@ -103,14 +105,11 @@ class Cluster(Logs):
             try:
                 with ThreadPoolExecutor(self.senders) as senders:
                     list(senders.map(send, range(at, total, count)))
-                progress.write_text(json.dumps([at + 1, seconds + system.cpu_seconds()]))
+                save(at + 1)
             finally:
                 signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
         system.settle_fully()
-        self.has_sent = sent < count
-        seconds += system.cpu_seconds() if self.has_sent else 0
-        progress.write_text(json.dumps([count, seconds]))
-        return float(seconds)
+        return save(count) if sent < count else (seconds, peak)
 
     def choose_values(self, node: Server) -> None:
         """Takes the pod and the id of the questions from a line in the middle."""
@@ -176,9 +175,9 @@ def compare(binary: Path, logs: Cluster, starts: dict[str, Callable[[], Server]]
     cpu, disk = {}, {}
     for name, start in starts.items():
         with closing(start()) as system:
-            cpu[name] = logs.store(binary, system)
-            if logs.has_sent:
-                add_peak(table, logs, "storing", system)
+            cpu[name], peak_bytes = logs.store(binary, system)
+            if name == Logmesh.name:
+                add_peak(table, logs, "storing", peak_bytes)
             system.stop()
             disk[name] = Server.disk_bytes(system) / 1e6
     for key, values in [("cpu", cpu), ("disk", disk)]:
@@ -193,7 +192,7 @@ def compare(binary: Path, logs: Cluster, starts: dict[str, Callable[[], Server]]
             add_row(table, logs.directory.name, target, query, timings)
             if query.words:
                 compare_words(systems[0], logs, query, table)
-        add_peak(table, logs, "asking", systems[0])
+        add_peak(table, logs, "asking", systems[0].peak_bytes())
     library, source = logs.directory.resolve() / "slow_reads.so", Path(__file__).with_name("slow_reads.c")
     subprocess.run(["cc", "-shared", "-fPIC", "-Wall", "-Werror", "-o", library, source], check=True)
     for target, query in questions:
@@ -205,10 +204,9 @@ def compare(binary: Path, logs: Cluster, starts: dict[str, Callable[[], Server]]
         table.add(Row(kind, query.name, TARGETS["slow"], values, query.held_out, timings[Logmesh.name].milliseconds))
 
 
-def add_peak(table: Report, logs: Cluster, work: str, system: Server) -> None:
-    if system.name == Logmesh.name:
-        values = {system.name: system.peak_bytes() / 1e6}
-        table.add(Row(logs.directory.name, f"peak memory while {work}", TARGETS["memory"], values, False, MEMORY_MB))
+def add_peak(table: Report, logs: Cluster, work: str, peak_bytes: int) -> None:
+    values = {Logmesh.name: peak_bytes / 1e6}
+    table.add(Row(logs.directory.name, f"peak memory while {work}", TARGETS["memory"], values, False, MEMORY_MB))
 
 
 def compare_words(node: Server, logs: Cluster, query: Query, table: Report) -> None:
