@@ -25,7 +25,7 @@ class Target:
         bounds = [bound for bound in (self.least, self.aim) if bound is not None]
         texts = [f"{1 / bound:.3g} to {bound:.3g}" if self.is_mutual else f"at most {bound:.3g}" for bound in bounds]
         if self.slack:
-            texts[0] += f", or {self.slack:g} {self.unit} more"
+            texts[0] += f", plus {self.slack:g} {self.unit}"
         return "; aim: ".join(texts)
 
 

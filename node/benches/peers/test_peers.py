@@ -64,7 +64,7 @@ class Verdicts(unittest.TestCase):
         with contextlib.redirect_stdout(io.StringIO()):
             table = Report({LOGMESH: "1"})
         for target, ours, ending in [
-            (report.QUERY, 11.5, "| 1.15 | at most 1, or 2 ms more; aim: at most 0.5 | holds |"),
+            (report.QUERY, 11.5, "| 1.15 | at most 1, plus 2 ms; aim: at most 0.5 | holds |"),
             (report.STORE_JSON, 4.5, "| 0.45 | at most 0.4; aim: at most 0.333 | **misses** |"),
             (report.SPELLING, 4, "| 0.40 | 0.5 to 2; aim: 0.909 to 1.1 | **misses** |"),
             (report.TENFOLD, 90, "| 9.00 | at most 11 | holds |"),
