@@ -39,7 +39,10 @@ fn inequality(expected: &Value, found: &Value) -> Option<String> {
 fn remove_measurements(value: &mut Value) {
     match value {
         Value::Object(fields) => {
-            fields.retain(|name, _| !MEASUREMENTS.contains(&name.as_str()));
+            // "recent" lasts only until the next report of a forwarder.
+            fields.retain(|name, value| {
+                !MEASUREMENTS.contains(&name.as_str()) && (name != "forwarders" || value != "recent")
+            });
             fields.values_mut().for_each(remove_measurements);
         }
         Value::Array(items) => items.iter_mut().for_each(remove_measurements),
@@ -50,7 +53,7 @@ fn remove_measurements(value: &mut Value) {
 /// Fields that contain labels.
 const LABELS: [&str; 2] = ["stream", "metric"];
 /// Fields whose values depend on speed, compression or rounding, or are sentences for people.
-const MEASUREMENTS: [&str; 5] = ["stats", "used_bytes", "score", "summary", "reason"];
+const MEASUREMENTS: [&str; 6] = ["stats", "used_bytes", "score", "summary", "reason", "doubts"];
 
 #[test]
 fn only_added_fields_make_no_difference() {
