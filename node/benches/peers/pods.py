@@ -232,9 +232,13 @@ def compare_growth(binary: Path, tenth: Cluster, logs: Cluster, table: Report) -
             node.settle_fully()
             size.choose_values(node)
         for _, query in questions_about(logs):
-            few, many = (measure(node, size, query, query.logql).milliseconds for size, node in nodes.items())
+            few, many = (measure(node, size, query, query.logql) for size, node in nodes.items())
             kind = f"{logs.directory.name}, against {tenth.directory.name}"
-            table.add(Row(kind, query.name, TARGETS["growth"], {Logmesh.name: many}, query.held_out, few))
+            values = {Logmesh.name: many.milliseconds}
+            table.add(Row(kind, query.name, TARGETS["growth"], values, query.held_out, few.milliseconds))
+            # The answers differ with the logs, so each is checked only for a refusal.
+            for timing in (few, many):
+                check_answers(table, kind, query, {Logmesh.name: timing})
 
 
 def compare_mesh(binary: Path, logs: Cluster, count: int, table: Report) -> None:
