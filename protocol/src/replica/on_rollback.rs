@@ -44,7 +44,8 @@ impl Replica {
 
     /// Tells whether this node may lack batches on which answers rely, although its member table does not show that.
     pub(super) fn may_be_rolled_back(&self) -> bool {
-        let has_policies = self.policies.is_reconciled() && self.members.peers().any(|(_, peer)| peer.boot.is_some());
+        // Tables are compared only with live peers, and gossip finds them one after the other.
+        let has_policies = self.policies.is_reconciled() && self.deletions.is_start_noticed(&self.context);
         let is_unexamined = |(row, saved): (&MemberRow, Option<bool>)| saved.is_none() && !self.knows_takers(row);
         // A simulated older release never gets the policies.
         let awaits_policies = !has_policies && self.context.config.versions.know_policies();
