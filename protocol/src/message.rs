@@ -202,7 +202,7 @@ pub enum Level {
     Days(#[serde(with = "ascending")] Vec<(u32, Fingerprint)>),
     /// All windows of some days.
     Windows {
-        /// The newest days that differ, at most [`DAYS_MAX`].
+        /// Days that differ, at most [`DAYS_MAX`].
         #[serde(with = "ascending")]
         days: Vec<u32>,
         /// Their windows.
@@ -212,7 +212,7 @@ pub enum Level {
     /// The batches of all segments in some windows, as in [`Message::Have`]. Sent instead of [`Level::Segments`] if it
     /// takes no more space.
     Held {
-        /// The newest windows that differ, at most [`WINDOWS_MAX`].
+        /// Windows that differ, at most [`WINDOWS_MAX`].
         #[serde(with = "ascending")]
         windows: Vec<u32>,
         /// The sender's batches in these windows, for each segment that both nodes should have.
@@ -221,7 +221,7 @@ pub enum Level {
     },
     /// All segments of some windows.
     Segments {
-        /// The newest windows that differ, at most [`WINDOWS_MAX`].
+        /// Windows that differ, at most [`WINDOWS_MAX`].
         #[serde(with = "ascending")]
         windows: Vec<u32>,
         /// The shortened id of each segment, and a fingerprint of its id and root.
@@ -315,10 +315,10 @@ fn is_in(version: u8, message: &Message) -> bool {
 /// Maximum segments in one `Ask`, `Have`, `Confirm` or `Want`. Further segments follow in the next message.
 pub const SEGMENTS_MAX: usize = 256;
 
-/// Maximum days that one round compares. Older ones wait for the next round.
+/// Maximum days that one round compares. The others wait for later rounds.
 pub const DAYS_MAX: usize = 64;
 
-/// Maximum windows that one round compares. Older ones wait for the next round.
+/// Maximum windows that one round compares. The others wait for later rounds.
 pub const WINDOWS_MAX: usize = 96;
 
 /// Maximum fingerprints of segments in one message. With the short names, they take 384 KiB.

@@ -40,14 +40,14 @@ pub(in crate::replica) fn answer(facts: Facts<'_>, from: NodeId, salt: Salt, lev
     match level {
         Level::Days(theirs) => {
             let mine = common.days().into_iter().map(|(day, digest)| (day, digest.salted(word)));
-            let days = newest_differing(mine, theirs, DAYS_MAX);
+            let days = choose(differing(mine, theirs), DAYS_MAX, [salt[0], salt[1]]);
             let windows = salted(common.windows_of(&days));
             Answer { level: Some(Level::Windows { windows, days: days.into_iter().collect() }), show: Vec::new() }
         }
         Level::Windows { days, windows: theirs } => {
             let days = first(days, DAYS_MAX);
-            let windows =
-                newest_differing(salted(common.windows_of(&days)), theirs, facts.context.config.pages.windows);
+            let windows = differing(salted(common.windows_of(&days)), theirs);
+            let windows = choose(windows, facts.context.config.pages.windows, [salt[2], salt[3]]);
             Answer { level: Some(segments(facts, from, &common, (salt, windows))), show: Vec::new() }
         }
         Level::Held { windows, segments } => {
@@ -123,14 +123,32 @@ fn first(keys: &[u32], most: usize) -> BTreeSet<u32> {
     keys.iter().copied().take(most).collect()
 }
 
-/// Returns the newest days or windows that only one node has, or for which the two nodes have different fingerprints.
-fn newest_differing(
-    mine: impl IntoIterator<Item = (u32, Fingerprint)>,
-    theirs: &[(u32, Fingerprint)],
-    most: usize,
-) -> BTreeSet<u32> {
+/// Returns the days or windows that only one node has, or for which the two nodes have different fingerprints.
+fn differing(mine: impl IntoIterator<Item = (u32, Fingerprint)>, theirs: &[(u32, Fingerprint)]) -> BTreeSet<u32> {
     let mine: BTreeSet<_> = mine.into_iter().collect();
     let theirs: BTreeSet<_> = theirs.iter().copied().collect();
-    let differing: BTreeSet<u32> = mine.symmetric_difference(&theirs).map(|(key, _)| *key).collect();
-    differing.into_iter().rev().take(most).collect()
+    mine.symmetric_difference(&theirs).map(|(key, _)| *key).collect()
+}
+
+/// Returns at most `most` days or windows. One half is the newest, and the other begins at a `random` place. The newest can
+/// differ for days, such as while a node doubts its clock and keeps expired segments, and must not hide the older ones.
+fn choose(keys: BTreeSet<u32>, most: usize, random: [u8; 2]) -> BTreeSet<u32> {
+    let mut keys = Vec::from_iter(keys.into_iter().rev());
+    if keys.len() > most {
+        let older = &mut keys[most / 2..];
+        older.rotate_left(usize::from(u16::from_le_bytes(random)) % older.len());
+    }
+    keys.into_iter().take(most).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_round_compares_the_newest_windows_and_all_others_get_their_turn() {
+        let rounds = Vec::from_iter((0..8).map(|random| choose((0..10).collect(), 4, [random, 0])));
+        assert!(rounds.iter().all(|it| it.len() == 4 && it.contains(&9) && it.contains(&8)), "{rounds:?}");
+        assert_eq!(BTreeSet::from_iter(rounds.into_iter().flatten()), (0..10).collect());
+    }
 }
