@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use logmesh_protocol::deletion::Deletion;
+use logmesh_protocol::message::Message;
 use logmesh_protocol::replica::Input;
 use logmesh_sim::spec::Fault;
 use logmesh_sim::world::{World, node};
@@ -18,6 +19,20 @@ fn a_node_that_hears_a_peer_but_cannot_get_its_deletions_gives_no_complete_answe
     assert_eq!((known(&world), world.query(0)), (vec![0, 1], false));
     world.run_for(secs(3));
     assert_eq!((known(&world), world.query(0)), (vec![1, 1], true));
+}
+
+#[test]
+fn the_first_part_of_a_large_table_makes_no_answer_complete() {
+    let mut world = mesh(2);
+    world.inject(&Fault::Cut { from: vec![0], to: vec![1], both_ways: false });
+    world.run_for(secs(5));
+    let missed = delete(&mut world, 1, "{a=\"1\"}");
+    world.run_for(secs(6));
+    world.inject(&Fault::HealAll);
+    let rows = (0..500).map(|at| Deletion { query: format!("{{a=\"{at:02005}\"}}"), ..missed.clone() }).collect();
+    let message = Message::Deletions { digest: [1; 16], rows, asks: false };
+    world.send_input(0, Input::Message { from: node(1), message });
+    assert!(!replica(&world, 0).is_reconciled_with(node(1)));
 }
 
 #[test]

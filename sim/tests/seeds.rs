@@ -113,7 +113,7 @@ fn equal_seeds_give_equal_traces_everywhere() {
 /// Seeds and the hashes of all events in their simulations.
 const TRACES: &[(u64, u64)] = &[
     (1, 0xcf1e_48cf_b698_9b3c),
-    (2, 0x3362_df04_49dc_8c44),
+    (2, 0x9247_5c4d_602b_127a),
     (3, 0xf0b9_8d64_5693_72c1),
     (5, 0xeb37_7cd4_f30c_1755),
     (8, 0x4240_afd1_962a_4779),
@@ -282,6 +282,9 @@ const FIXED: &[(u64, &str)] = &[
         10_001_000_009_205,
         "simulator: it applied a returning host's erasure to records that had arrived just as it ended",
     ),
+    (10_003_000_004_292, "expired windows that a peer still kept filled each repair round, and hid an older one"),
+    (10_003_000_006_737, "nodes sent all deletions every two seconds while their tables differed in expired rows"),
+    (10_003_000_009_551, "a rolled-back node answered before it had compared its policies with a live peer"),
     (10_000_000_000_711_272, "a batch that was damaged on its only holder blocked all later receipts"),
     (10_000_000_008_110_453, "discarding refused records also gave up the recalled ones of their batch"),
     (10_000_000_011_003_010, "a forwarder stayed forgotten on a member after clocks had jumped by months"),

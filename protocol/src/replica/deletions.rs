@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::context::{Context, Timer};
-use super::exchanges::{EXCHANGES_AT_ONCE, Exchange, Shared, divide};
+use super::exchanges::{EXCHANGES_AT_ONCE, Exchange, MESSAGE_ROWS_BYTES, Shared, divide};
 use super::interface::{Announcement, Event, Output, Persistent};
 use super::lifetimes::Lifetimes;
 use super::members::{Members, RETURNING, set_membership};
 use super::saved::Saved;
-use crate::deletion::{Deletion, DeletionTable};
+use crate::deletion::{Deletion, DeletionTable, QUERY_BYTES_MAX};
 use crate::id::NodeId;
 use crate::message::Message;
 use crate::time::Instant;
@@ -62,8 +62,8 @@ pub(super) struct Received {
 }
 
 impl Shared for DeletionTable {
-    fn differs(&self, said: &Announcement) -> bool {
-        said.deletions != self.digest()
+    fn other_digest(&self, said: &Announcement) -> Option<[u8; 16]> {
+        (said.deletions != self.digest()).then_some(said.deletions)
     }
 }
 
@@ -133,7 +133,7 @@ impl Deletions {
         }
         self.reconciled.remove(&node);
         self.known_by.remove(&node);
-        if self.exchange.is_urgent(node) {
+        if self.exchange.on_returned(node) {
             self.send_rows(context, node, true);
         }
     }
@@ -163,6 +163,7 @@ impl Deletions {
 
     pub(super) fn on_rows(&mut self, context: &mut Context, members: &Members, received: Received) {
         let Received { from, digest, rows, asks } = received;
+        let is_answer = !asks && !may_continue(&rows);
         // Ignore expired rows. The next tick would remove them again.
         let rows: Vec<_> = rows.into_iter().filter(|row| !self.lifetimes.is_over(context, row.id(), row)).collect();
         let is_news = self.is_reconciled_with(from)
@@ -180,10 +181,11 @@ impl Deletions {
             self.waiting.insert(from);
             self.tell_durable(context);
         }
-        if !asks {
+        if is_answer {
             // The peer answers after it has merged this node's rows. The tables can still differ in expired rows.
             self.note_answer(from);
-        } else if !is_equal || self.saved.has_failed() {
+            self.exchange.note_answer(context, from);
+        } else if asks && (!is_equal || self.saved.has_failed()) {
             self.send_rows(context, from, false);
         }
     }
@@ -296,12 +298,24 @@ impl Deletions {
             self.asked.entry(to).or_insert(context.now.instant);
         }
         let digest = self.table.digest();
-        let parts = divide(self.table.rows(), |row| row.query.len() + row.tenant.len() + ROW_BYTES);
+        let mut parts = divide(self.table.rows(), size_bytes);
+        if parts.last().is_some_and(|rows| may_continue(rows)) {
+            parts.push(Vec::new());
+        }
         let last = parts.len() - 1;
         for (at, rows) in parts.into_iter().enumerate() {
             context.send(to, Message::Deletions { digest, rows, asks: asks && at == last });
         }
     }
+}
+
+/// Tells whether a message is so full that further rows may follow. Until they arrive, this node may lack deletions.
+fn may_continue(rows: &[Deletion]) -> bool {
+    rows.iter().map(size_bytes).sum::<usize>() > MESSAGE_ROWS_BYTES - 2 * QUERY_BYTES_MAX
+}
+
+fn size_bytes(row: &Deletion) -> usize {
+    row.query.len() + row.tenant.len() + ROW_BYTES
 }
 
 /// After a peer has said that it has the same table, gossip to the contrary is ignored for this time. Gossip is slower

@@ -47,8 +47,8 @@ pub enum Durability {
 }
 
 impl Shared for PolicyTable {
-    fn differs(&self, said: &Announcement) -> bool {
-        said.policies != self.digest() && said.versions.know_policies()
+    fn other_digest(&self, said: &Announcement) -> Option<[u8; 16]> {
+        (said.policies != self.digest() && said.versions.know_policies()).then_some(said.policies)
     }
 }
 
@@ -103,7 +103,7 @@ impl Policies {
     /// Begins an exchange with a peer that has just returned, without waiting for the next tick.
     pub(super) fn on_returned(&mut self, context: &mut Context, node: NodeId) {
         set_membership(&mut self.strangers, node, self.exchange.differs(node));
-        if self.exchange.is_urgent(node) {
+        if self.exchange.on_returned(node) {
             self.send_digests(context, node, true);
         }
     }
@@ -135,6 +135,8 @@ impl Policies {
         }
         if asks {
             self.send_digests(context, from, false);
+        } else {
+            self.exchange.note_answer(context, from);
         }
         // Shards can differ for a long time if one clock is wrong. A random start gives the others their turn.
         let first = context.below(shards.len() as u64) as usize;

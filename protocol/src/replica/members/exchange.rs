@@ -17,8 +17,8 @@ use crate::replica::interface::Announcement;
 impl Shared for MemberTable {
     const PAUSE: Duration = Duration::from_millis(500);
 
-    fn differs(&self, said: &Announcement) -> bool {
-        said.members != self.digest()
+    fn other_digest(&self, said: &Announcement) -> Option<[u8; 16]> {
+        (said.members != self.digest()).then_some(said.members)
     }
 }
 
