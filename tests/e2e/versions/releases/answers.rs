@@ -1,5 +1,6 @@
 //! Compares an answer with the one that a release gave. A later release may add fields, but no entries or labels.
 
+use logmesh_protocol::query::Doubt;
 use serde_json::{Value, json};
 
 use super::call::Outcome;
@@ -39,9 +40,14 @@ fn inequality(expected: &Value, found: &Value) -> Option<String> {
 fn remove_measurements(value: &mut Value) {
     match value {
         Value::Object(fields) => {
-            // "recent" lasts only until the next report of a forwarder.
-            fields.retain(|name, value| {
-                !MEASUREMENTS.contains(&name.as_str()) && (name != "forwarders" || value != "recent")
+            // This doubt lasts only until the next report of a forwarder.
+            if let Some(Value::Array(doubts)) = fields.get_mut("doubts") {
+                doubts.retain(|doubt| doubt["reason"] != Doubt::RecentForwarder.word());
+            }
+            fields.retain(|name, value| match name.as_str() {
+                "doubts" => *value != json!([]),
+                "forwarders" => value != "recent",
+                name => !MEASUREMENTS.contains(&name),
             });
             fields.values_mut().for_each(remove_measurements);
         }
@@ -53,7 +59,7 @@ fn remove_measurements(value: &mut Value) {
 /// Fields that contain labels.
 const LABELS: [&str; 2] = ["stream", "metric"];
 /// Fields whose values depend on speed, compression or rounding, or are sentences for people.
-const MEASUREMENTS: [&str; 6] = ["stats", "used_bytes", "score", "summary", "reason", "doubts"];
+const MEASUREMENTS: [&str; 5] = ["stats", "used_bytes", "score", "summary", "reason"];
 
 #[test]
 fn only_added_fields_make_no_difference() {
@@ -68,4 +74,14 @@ fn only_added_fields_make_no_difference() {
     ] {
         assert_eq!(difference(&expected, &found).is_some(), differs, "{found}");
     }
+}
+
+#[test]
+fn a_gap_is_recorded_but_the_passing_doubt_about_forwarders_is_not() {
+    let _turn = Weight::Light.turn();
+    let passing = json!({ "reason": Doubt::RecentForwarder.word(), "gap": false });
+    let gap = json!({ "reason": Doubt::Member.word(), "gap": true });
+    let mut found = json!([{ "doubts": [passing], "forwarders": "recent" }, { "doubts": [passing, gap] }]);
+    remove_measurements(&mut found);
+    assert_eq!(found, json!([{}, { "doubts": [{ "gap": true }] }]));
 }
