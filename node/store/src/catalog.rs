@@ -3,6 +3,7 @@
 //! An entry is found by a hash of the stored header, so it cannot be out of date. All entries share one copy of each
 //! stream's labels. Scans can therefore recognise a stream by the address of its labels.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -117,6 +118,8 @@ struct State {
     headers_bytes: usize,
     /// The part of `headers_bytes` that the directories of blocks take.
     block_directories_bytes: usize,
+    /// The part that whole headers with slices have taken when they were added or swept.
+    sliced_bytes: usize,
     labels: Arc<SharedLabels>,
     /// When unused entries were last removed, and the size that remained.
     swept: (Instant, usize),
@@ -125,8 +128,9 @@ struct State {
 impl Catalog {
     /// Returns an empty cache of about `bytes_max` bytes.
     pub(crate) fn new(bytes_max: usize) -> Self {
-        let (headers, labels) = Default::default();
-        let state = State { headers, headers_bytes: 0, block_directories_bytes: 0, labels, swept: (Instant::now(), 0) };
+        let (headers, headers_bytes, block_directories_bytes, sliced_bytes, labels) = Default::default();
+        let swept = (Instant::now(), 0);
+        let state = State { headers, headers_bytes, block_directories_bytes, sliced_bytes, labels, swept };
         Self { labels: state.labels.clone(), state: Mutex::new(state), bytes_max }
     }
 
@@ -163,8 +167,13 @@ impl Catalog {
         if !fits(state) && is_due {
             state.sweep(RECENT);
         }
+        // One search of all streams must not keep the far smaller headers of all other queries out.
+        if !fits(state) && listed.filed.header.is_partial() && state.sliced_bytes > self.bytes_max / 4 {
+            state.shed_sliced(self.bytes_max / 4);
+        }
         if fits(state) && state.headers.insert(key, listed.clone()).is_none() {
             state.headers_bytes += listed.size_bytes();
+            state.sliced_bytes += listed.sliced_bytes();
         }
         Ok(listed)
     }
@@ -230,8 +239,28 @@ impl State {
         let now = seconds();
         self.headers
             .retain(|_, listed| u64::from(now.saturating_sub(listed.used.load(Ordering::Relaxed))) < age.as_secs());
+        self.recount();
+    }
+
+    /// Removes whole headers that have slices, but keeps `bytes_max` of the newest hours.
+    fn shed_sliced(&mut self, bytes_max: usize) {
+        let sizes = self.headers.iter().map(|(key, listed)| (*key, listed.sliced_bytes()));
+        let mut sliced = Vec::from_iter(sizes.filter(|(_, bytes)| *bytes > 0));
+        sliced.sort_unstable_by_key(|((id, _), _)| Reverse(id.segment.window));
+        let mut sum = 0;
+        for (key, bytes) in sliced {
+            sum += bytes;
+            if sum > bytes_max {
+                self.headers.remove(&key);
+            }
+        }
+        self.recount();
+    }
+
+    fn recount(&mut self) {
         self.labels.sweep();
         self.headers_bytes = self.headers.values().map(|listed| listed.size_bytes()).sum();
+        self.sliced_bytes = self.headers.values().map(|listed| listed.sliced_bytes()).sum();
         self.block_directories_bytes = self.headers.values().map(|listed| listed.block_directories_bytes()).sum();
         self.swept = (Instant::now(), self.bytes());
     }
@@ -297,6 +326,11 @@ impl Listed {
     /// Returns the streams of a block.
     pub(crate) fn streams(&self, block: &BlockEntry) -> &[Arc<Labels>] {
         &self.directories[block.tenant as usize].streams[block.streams()]
+    }
+
+    /// Returns the size of a whole header that has slices, and 0 for any other.
+    fn sliced_bytes(&self) -> usize {
+        self.filed.header.sections.get(Tag::Slices).map_or(0, |_| self.size_bytes())
     }
 
     fn block_directories_bytes(&self) -> usize {
