@@ -95,7 +95,8 @@ impl Pace {
     fn of_small_reads(view: &View<'_>, alone: Duration) -> Self {
         match (view.foreign(), view.delays.latency()) {
             (None, Latency::Memory) => Self::Cores { alone, if_slow: SLOW_INDEX_THREADS },
-            (None, Latency::Disk | Latency::Network) => Self::Slow { threads: SLOW_INDEX_THREADS },
+            (None, Latency::Disk) => Self::Slow { threads: SLOW_INDEX_THREADS },
+            (None, Latency::Network) => Self::Slow { threads: INDEX_THREADS },
             (Some(_), _) => Self::Waiting { threads: INDEX_THREADS },
         }
     }
@@ -214,9 +215,9 @@ impl<R> Drop for Stop<'_, R> {
 static CALLS: AtomicUsize = AtomicUsize::new(0);
 /// The same for calls whose threads mostly wait.
 static WAITING_CALLS: AtomicUsize = AtomicUsize::new(0);
-/// Number of threads that read the headers and indexes of objects. A guess.
+/// Number of threads that read headers and indexes from objects, or from a disk behind a network. A guess.
 const INDEX_THREADS: usize = 32;
-/// Number of threads that read headers and indexes from a slow disk.
+/// Number of threads that read them from another slow disk.
 const SLOW_INDEX_THREADS: usize = 16;
 /// Number of threads that read the blocks of objects, or from a slow disk. Each needs the memory of a block.
 const BLOCK_THREADS: usize = 8;

@@ -42,6 +42,8 @@ pub(crate) struct Planner<'a> {
     pub(crate) compared: RwLock<BTreeMap<SegmentId, Halves>>,
     /// Most streams of an extent are also in the next one. Each thread takes one of these maps.
     known: Mutex<Vec<Known>>,
+    /// The plans that no round has taken yet. Threads are some segments ahead when a round ends.
+    ahead: Mutex<BTreeMap<SegmentId, Plan>>,
 }
 
 /// Whether streams match, with the labels that keep their addresses in use.
@@ -85,9 +87,9 @@ impl<'a> Planner<'a> {
         request: &'a ScanRequest<'a>,
         filter: &'a LineFilter<'a>,
     ) -> Self {
-        let (unerased, narrowed, times, compared, known) = Default::default();
+        let (unerased, narrowed, times, compared, known, ahead) = Default::default();
         let skipper = Skipper::new(request);
-        Self { view, caches, request, filter, skipper, unerased, narrowed, times, compared, known }
+        Self { view, caches, request, filter, skipper, unerased, narrowed, times, compared, known, ahead }
     }
 
     /// Returns the earliest and latest timestamp that the records of a segment can have.
@@ -104,6 +106,9 @@ impl<'a> Planner<'a> {
     ) -> Vec<Unit> {
         let (mut round, began) = (Round { rest: segments, units_min, ..Round::default() }, Instant::now());
         while let Some(segment) = round.rest.first().filter(|_| !round.is_done) {
+            if self.add_planned(&mut round) {
+                continue;
+            }
             match self.small(segment) {
                 Some(contents) => self.add_small(contents, &mut round),
                 None => self.add_until_small(&mut round),
@@ -138,17 +143,29 @@ impl<'a> Planner<'a> {
         round.end_segment(self, units_before);
     }
 
-    /// Plans the next segments on all cores, until only small ones follow. Ending discards the plans that are ahead.
+    /// Plans the next segments on all cores, until only small ones follow.
     fn add_until_small(&self, round: &mut Round<'_>) {
-        let _ =
-            in_order(Pace::of_indexes(self.view), round.rest, &|segment| self.plan(segment), &mut |_, plan: Plan| {
-                let units_before = round.plan.units.len();
-                round.plan.units.extend(plan.units);
-                round.plan.findings.add(plan.findings);
-                round.end_segment(self, units_before);
-                let ends = round.is_done || round.rest.iter().take(SMALL_RUN).all(|next| self.small(next).is_some());
-                if ends { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-            });
+        let work = |segment: &SegmentId| {
+            if !self.ahead.lock().contains_key(segment) {
+                let plan = self.plan(segment);
+                self.ahead.lock().insert(*segment, plan);
+            }
+        };
+        let _ = in_order(Pace::of_indexes(self.view), round.rest, &work, &mut |_, ()| {
+            assert!(self.add_planned(round), "the sink follows the work");
+            let ends = round.is_done || round.rest.iter().take(SMALL_RUN).all(|next| self.small(next).is_some());
+            if ends { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+    }
+
+    /// Adds the next segment if it has a plan already.
+    fn add_planned(&self, round: &mut Round<'_>) -> bool {
+        let Some(plan) = self.ahead.lock().remove(&round.rest[0]) else { return false };
+        let units_before = round.plan.units.len();
+        round.plan.units.extend(plan.units);
+        round.plan.findings.add(plan.findings);
+        round.end_segment(self, units_before);
+        true
     }
 
     /// Removes the blocks whose index or filter shows that none of their entries passes.
