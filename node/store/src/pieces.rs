@@ -16,7 +16,7 @@ use crate::db::View;
 use crate::error::ReadError;
 use crate::extent::Filed;
 use crate::foreign::ForeignPart;
-use crate::keys::Place;
+use crate::keys::{Family, Place};
 use crate::layout::Layout;
 use crate::reads::Reads;
 
@@ -133,26 +133,14 @@ impl<'a> StoredPart<'a> {
     /// not needed. Returns the number of pieces in the next read.
     fn read_ahead(&self, at: usize, last: usize) -> usize {
         let Some(waited @ 1..) = self.waited.get() else { return 1 };
-        let (ahead, place, mut found) = (&mut *self.ahead.borrow_mut(), &self.place, Vec::new());
+        let (ahead, place) = (&mut *self.ahead.borrow_mut(), &self.place);
         let unread =
             (at..self.pieces.len()).take_while(|at| self.pieces[*at].get().is_none() && !ahead.contains_key(at));
         let count = unread.take(waited.max(last + 1 - at).min(JOINED_BYTES_MAX / self.piece_bytes)).count();
         if count > 1 {
             let keys = place.key(self.first + at)..place.key(self.first + at + count);
-            // RocksDB reads this much after the first piece, and does not count the read.
-            let further =
-                self.len.min((at + count) * self.piece_bytes) - (at + 1) * self.piece_bytes + count * KEY_BYTES_MAX;
-            Reads { count: 1, bytes: (self.piece_bytes + further) as u64 }.note();
-            let add = &mut |piece: &[u8]| {
-                found.push(piece.to_vec());
-                // RocksDB would read on to find the end of the keys.
-                if found.len() < count { Ok(()) } else { Err(ReadError::Unknown) }
-            };
-            // Single reads show the cause of an error.
-            let _ = cores::reading(|| self.view.read_values(place.family(), keys, further, add));
-            if found.len() == count {
-                ahead.extend((at..).zip(found));
-            }
+            let bytes = self.len.min((at + count) * self.piece_bytes) - at * self.piece_bytes;
+            ahead.extend((at..).zip(self.view.read_joined(place.family(), keys, count, (self.piece_bytes, bytes))));
         }
         count
     }
@@ -180,6 +168,29 @@ impl<'a> StoredPart<'a> {
             bytes.extend_from_slice(&self.piece(at, last)?[within(at)]);
         }
         Ok(Cow::Owned(bytes))
+    }
+}
+
+impl View<'_> {
+    /// Returns the `count` values of some neighbouring keys with one read, or none. The first and all have about these sizes.
+    pub(crate) fn read_joined(
+        &self,
+        family: Family,
+        keys: Range<Vec<u8>>,
+        count: usize,
+        (first_bytes, bytes): (usize, usize),
+    ) -> Vec<Vec<u8>> {
+        // RocksDB reads this much after the first value, and does not count the read.
+        let (further, mut found) = (bytes - first_bytes + count * KEY_BYTES_MAX, Vec::new());
+        Reads { count: 1, bytes: (first_bytes + further) as u64 }.note();
+        let add = &mut |value: &[u8]| {
+            found.push(value.to_vec());
+            // RocksDB would read on to find the end of the keys.
+            if found.len() < count { Ok(()) } else { Err(ReadError::Unknown) }
+        };
+        // Single reads show the cause of an error.
+        let _ = cores::reading(|| self.read_values(family, keys, further, add));
+        if found.len() == count { found } else { Vec::new() }
     }
 }
 
@@ -223,7 +234,7 @@ impl Storage for StoredPart<'_> {
 
 /// Maximum length of the name of a column in the details of a scan. Longer names are cut.
 const NAME_BYTES_MAX: usize = 128;
-/// Maximum size of the pieces of one read. Disks in clouds count a larger read as several.
-const JOINED_BYTES_MAX: usize = 256 << 10;
-/// Maximum size of what a file has between two pieces.
+/// Maximum size of one joined read. Disks in clouds count a larger read as several.
+pub(crate) const JOINED_BYTES_MAX: usize = 256 << 10;
+/// Maximum size of what a file has between two values.
 const KEY_BYTES_MAX: usize = 160;

@@ -7,6 +7,7 @@
 use std::any::Any;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -30,6 +31,8 @@ use crate::keys::{Family, IndexPage, cover_key, index_key};
 use crate::known_indexes::IndexPart;
 use crate::label_index::hashes_for;
 use crate::partial::Sliced;
+use crate::pieces::JOINED_BYTES_MAX;
+use crate::reads::Latency;
 use crate::stale::{encode_stale, split_stale};
 use crate::tally::{HALF_MINUTE, slot_of, times_of};
 
@@ -265,17 +268,18 @@ impl WindowIndex<'_> {
     }
 
     /// Visits the counts of the streams with these ascending numbers. `visit` gets the place of a stream in `numbers`, and its
-    /// indexes of bins with their counts.
+    /// indexes of bins before `end` with their counts.
     pub(crate) fn counts(
         &self,
         numbers: &[u32],
+        end: u32,
         mut visit: impl FnMut(usize, &[(u32, u32)]) -> Option<()>,
     ) -> Option<()> {
         let mut counts = Vec::new();
         self.items(
             |page| IndexPage::Counts(self.owner, page),
             numbers,
-            |at, item| take_counts(item, &mut counts).and_then(|()| visit(at, &counts)),
+            |at, item| take_counts(item, end, &mut counts).and_then(|()| visit(at, &counts)),
         )
     }
 
@@ -296,12 +300,18 @@ impl WindowIndex<'_> {
         numbers: &[u32],
         mut visit: impl FnMut(usize, &[u8]) -> Option<()>,
     ) -> Option<()> {
-        let mut at = 0;
-        for numbers in numbers.chunk_by(|one, other| one / PAGE_ITEMS == other / PAGE_ITEMS) {
-            let page = self.page(page_of(numbers[0] / PAGE_ITEMS))?;
+        let (mut at, mut ahead) = (0, Ahead::default());
+        let chunks = Vec::from_iter(numbers.chunk_by(|one, other| one / PAGE_ITEMS == other / PAGE_ITEMS));
+        for (nth, numbers) in chunks.iter().enumerate() {
+            let pages = chunks[nth..].iter().map(|numbers| numbers[0] / PAGE_ITEMS);
+            let number = numbers[0] / PAGE_ITEMS;
+            let neighbours = pages.zip(number..).take_while(|(page, next)| page == next);
+            let page = self.page_from(page_of(number), || {
+                self.expanded_with_neighbours(&page_of, number..number + neighbours.count() as u32, &mut ahead)
+            })?;
             let input = &mut &page[..];
             let items = Vec::from_iter(std::iter::from_fn(|| take_bytes(input).ok()));
-            for number in numbers {
+            for number in *numbers {
                 visit(at, items.get((number % PAGE_ITEMS) as usize)?)?;
                 at += 1;
             }
@@ -357,17 +367,44 @@ impl WindowIndex<'_> {
     }
 
     fn page(&self, page: IndexPage) -> Option<Arc<Vec<u8>>> {
-        let read = || self.expanded(page).map(|raw| (raw.len(), raw)).map(|(bytes, raw)| (raw, bytes));
+        self.page_from(page, || self.expanded(page))
+    }
+
+    fn page_from(&self, page: IndexPage, expanded: impl FnOnce() -> Option<Vec<u8>>) -> Option<Arc<Vec<u8>>> {
+        let read = || expanded().map(|raw| (raw.len(), raw)).map(|(bytes, raw)| (raw, bytes));
         self.view.index_part(self.window, IndexPart::Page(page), read)
     }
 
     fn expanded(&self, page: IndexPage) -> Option<Vec<u8>> {
-        let value = self.stored(page)?;
-        DECODER.with_borrow_mut(|decoder| {
-            *decoder = decoder.take().or_else(|| Decoder::new().ok());
-            decoder.as_mut()?.expand(&Column::take(&mut &value[..]).ok()?, PAGE_BYTES_MAX).ok()
-        })
+        expand(&self.stored(page)?)
     }
+
+    /// Returns the first of these pages of a list. From a slow disk, one read also fetches some of the others.
+    fn expanded_with_neighbours(
+        &self,
+        page_of: impl Fn(u32) -> IndexPage,
+        pages: Range<u32>,
+        ahead: &mut Ahead,
+    ) -> Option<Vec<u8>> {
+        let count = pages.len().min(JOINED_BYTES_MAX.checked_div(ahead.page_bytes).unwrap_or(1));
+        if count > 1 && !ahead.stored.contains_key(&pages.start) && self.view.delays.latency() != Latency::Memory {
+            let [start, end] = [0, count as u32].map(|at| index_key(self.window, page_of(pages.start + at)));
+            let sizes = (ahead.page_bytes, count * ahead.page_bytes);
+            ahead.stored =
+                pages.clone().zip(self.view.read_joined(Family::Extents, start..end, count, sizes)).collect();
+        }
+        let stored = ahead.stored.remove(&pages.start).or_else(|| Some(self.stored(page_of(pages.start))?.to_vec()))?;
+        ahead.page_bytes = ahead.page_bytes.max(stored.len());
+        expand(&stored)
+    }
+}
+
+/// The pages of a list that were read before they are needed.
+#[derive(Default)]
+struct Ahead {
+    stored: BTreeMap<u32, Vec<u8>>,
+    /// The largest stored size of a page so far.
+    page_bytes: usize,
 }
 
 impl Cover {
@@ -451,6 +488,13 @@ impl<'a> Stream<'a> {
     }
 }
 
+fn expand(mut stored: &[u8]) -> Option<Vec<u8>> {
+    DECODER.with_borrow_mut(|decoder| {
+        *decoder = decoder.take().or_else(|| Decoder::new().ok());
+        decoder.as_mut()?.expand(&Column::take(&mut stored).ok()?, PAGE_BYTES_MAX).ok()
+    })
+}
+
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     codec::decode_large(VERSION, bytes).ok()
 }
@@ -462,13 +506,21 @@ pub(crate) fn halves(window: Window, times: Times) -> Halves {
     if first > last { 0 } else { (2 << last) - (1 << first) }
 }
 
-/// Replaces `counts` with the indexes of bins and the counts in an item of [`IndexPage::Counts`].
-pub(crate) fn take_counts(mut item: &[u8], counts: &mut Vec<(u32, u32)>) -> Option<()> {
+/// Replaces `counts` with the indexes of bins before `end` and their counts, from an item of [`IndexPage::Counts`].
+pub(crate) fn take_counts(mut item: &[u8], end: u32, counts: &mut Vec<(u32, u32)>) -> Option<()> {
     counts.clear();
     let mut bin = 0_u32;
     while !item.is_empty() {
-        bin = bin.checked_add(take_u32(&mut item).ok()?)?;
-        counts.push((bin, take_u32(&mut item).ok()?));
+        let (gap, count);
+        (gap, count, item) = match item {
+            [gap @ ..0x80, count @ ..0x80, rest @ ..] => (u32::from(*gap), u32::from(*count), rest),
+            mut rest => (take_u32(&mut rest).ok()?, take_u32(&mut rest).ok()?, rest),
+        };
+        bin = bin.checked_add(gap)?;
+        if bin >= end {
+            break;
+        }
+        counts.push((bin, count));
     }
     Some(())
 }

@@ -211,7 +211,7 @@ impl<'a> Listing<'a> {
             let extents = bins.bins.iter().map(|bin| cover.extents[bin.extent as usize]);
             let is_wanted = Vec::from_iter(extents.map(|extent| is_requested[extent.segment as usize]));
             let all = std::mem::take(&mut numbers);
-            index.counts(&all, |at, counts| {
+            index.counts(&all, u32::MAX, |at, counts| {
                 numbers.extend(counts.iter().any(|(bin, _)| is_wanted[*bin as usize]).then_some(all[at]));
                 Some(())
             })?;

@@ -20,7 +20,7 @@ use crate::contents::Narrowed;
 use crate::scan::outcome::Findings;
 use crate::scan::plan::{Planner, bounds_of};
 use crate::scan::suspects::meets;
-use crate::window_index::{Bins, Halves, PAGE_ITEMS, WindowIndex, halves};
+use crate::window_index::{Bin, Bins, Halves, PAGE_ITEMS, WindowIndex, halves};
 
 /// The answer of the index of a window.
 #[derive(Default)]
@@ -209,12 +209,19 @@ impl<'a> Narrower<'a> {
         let needs_sizes = counter.is_some() && self.counting.is_some_and(Counting::needs_lengths);
         let sizes = if needs_sizes { index.sizes(&matched.numbers)? } else { Vec::new() };
         let mut is_filled = vec![false; bins.bins.len()];
-        index.counts(&matched.numbers, |at, counts| {
-            let suspects = self.planner.request.suspects.map(|suspects| suspects.of(&matched.labels[at]));
-            for (bin, _) in counts {
-                let own = bins.bins.get(*bin as usize)?;
-                let times = suspects.map(|suspects| (suspects, index.times_of(own)));
-                is_filled[*bin as usize] |= times.is_none_or(|(suspects, it)| meets(suspects, it.first, it.last));
+        // A member of a mesh needs only the segments of some origins, which are neighbours.
+        let is_needed = |bin: &Bin| needed[bin.extent as usize];
+        let start = bins.bins.iter().position(is_needed).filter(|_| !needs_sizes).unwrap_or(0) as u32;
+        let end = bins.bins.iter().rposition(is_needed).map_or(0, |last| last as u32 + 1);
+        index.counts(&matched.numbers, end, |at, counts| {
+            let counts = &counts[counts.partition_point(|(bin, _)| *bin < start)..];
+            let own = counts.iter().map(|(bin, _)| *bin as usize);
+            match self.planner.request.suspects.map(|suspects| suspects.of(&matched.labels[at])) {
+                Some(suspects) => own.for_each(|bin| {
+                    let Times { first, last } = index.times_of(&bins.bins[bin]);
+                    is_filled[bin] |= meets(suspects, first, last);
+                }),
+                None => own.for_each(|bin| is_filled[bin] = true),
             }
             counter.take_if(|counter| {
                 counter.add(&matched.labels[at], counts, sizes.get(at).map(Vec::as_slice)).is_none()

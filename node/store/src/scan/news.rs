@@ -149,7 +149,7 @@ impl<'a> Collector<'a> {
         }
         let bins = if selected.0.is_empty() { Arc::default() } else { index.bins()? };
         let bins = Vec::from_iter(bins.bins.iter().map(|bin| (bin.extent as usize, index.times_of(bin))));
-        index.counts(&selected.0, |at, counts| {
+        index.counts(&selected.0, u32::MAX, |at, counts| {
             for (extent, Times { first, last }) in counts.iter().map(|(bin, _)| bins[*bin as usize]) {
                 match extents[extent] {
                     Some(is_known) if precision == Precision::Streams => {
