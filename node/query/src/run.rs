@@ -127,6 +127,7 @@ struct RowRequest<'a> {
     tests: &'a [LineTest<'a>],
     condition: Option<&'a Condition>,
     newest_first: bool,
+    bound: &'a (dyn Fn() -> Option<Timestamp> + Sync),
     lines: LineText<'a>,
     counting: Option<&'a dyn Counting>,
 }
@@ -134,8 +135,18 @@ struct RowRequest<'a> {
 impl<'a> RowRequest<'a> {
     /// Requests all lines of the matching streams, the oldest first.
     fn new(range: TimeRange, matches: &'a (dyn Fn(&Labels) -> bool + Sync)) -> Self {
-        let lines = LineText::Lines;
-        Self { range, matches, required: &[], tests: &[], condition: None, newest_first: false, lines, counting: None }
+        let (required, tests, condition, newest_first, counting) = Default::default();
+        Self {
+            range,
+            matches,
+            required,
+            tests,
+            condition,
+            newest_first,
+            bound: &|| None,
+            lines: LineText::Lines,
+            counting,
+        }
     }
 }
 
@@ -230,22 +241,23 @@ impl Run<'_> {
             matches
         };
         let wanted = RowRequest {
-            range: part.range(),
-            matches: &matches,
             required: &part.required(),
             condition: Some(scan.condition()),
             tests: &scan.line_tests(self.cancelled),
             newest_first: part.newest_first(),
             lines,
             counting: counter.as_ref().map(|counter| counter as &dyn Counting),
+            ..RowRequest::new(part.range(), &matches)
         };
         counter.as_ref().map_or_else(|| self.pick(scan, &wanted), |counter| self.count(scan, counter, &wanted))
     }
 
     /// Runs a log query.
     fn pick(&self, scan: &PartScan<'_>, wanted: &RowRequest<'_>) -> Result<(Runner, ReadStats), String> {
-        let mut runner = self.runner(scan)?;
-        let read = self.rows(wanted, &mut |rows, rest| add_rows(&mut runner, rows, rest, wanted.newest_first))?;
+        let (mut runner, bound) = (self.runner(scan)?, Mutex::new(None));
+        let read = self.rows(&RowRequest { bound: &|| *bound.lock(), ..*wanted }, &mut |rows, rest| {
+            add_rows(&mut runner, rows, rest, wanted.newest_first).inspect(|_| *bound.lock() = runner.bound())
+        })?;
         Ok((runner, read))
     }
 
@@ -350,6 +362,7 @@ impl Run<'_> {
             tests: wanted.tests,
             condition: wanted.condition,
             newest_first: wanted.newest_first,
+            bound: wanted.bound,
             lines: wanted.lines,
             counting: wanted.counting,
             hiding: mask.as_ref().map(|mask| mask as &dyn Hiding),

@@ -102,6 +102,8 @@ pub struct ScanRequest<'a> {
     pub uses_window_indexes: bool,
     /// Whether to return the newest blocks first.
     pub newest_first: bool,
+    /// Returns the time from which on, in the order of the scan, the caller needs no more rows. The scan may leave them out.
+    pub bound: &'a (dyn Fn() -> Option<Timestamp> + Sync),
     /// Which text of the lines to return. Reading less saves time.
     pub lines: LineText<'a>,
     /// For queries that count entries. The scan then returns entries once that clients have sent several times, and may
@@ -144,6 +146,7 @@ impl<'a> ScanRequest<'a> {
             uses_filters: true,
             uses_window_indexes: true,
             newest_first: false,
+            bound: &|| None,
             lines: LineText::Lines,
             counting: None,
             needs_label: &|_| true,
@@ -155,6 +158,12 @@ impl<'a> ScanRequest<'a> {
             bytes_max: u64::MAX,
             explain: &|_| {},
         }
+    }
+
+    /// Returns a test for the times before the present [`ScanRequest::bound`].
+    fn needed_times(&self) -> impl Fn(i64) -> bool + use<> {
+        let (bound, newest_first) = ((self.bound)().map(Timestamp::as_nanos), self.newest_first);
+        move |time| bound.is_none_or(|bound| if newest_first { time > bound } else { time < bound })
     }
 
     /// Breaks if the scan is cancelled or has exceeded its limit.
@@ -349,7 +358,7 @@ impl Scan<'_> {
     /// Reads units on all cores, and passes on their rows.
     fn read(&mut self, units: &[Unit], rests: &[i64], repeats: &mut Repeats) -> ControlFlow<()> {
         let Self { request, planner, reader, unordered, sink, findings } = self;
-        let work = |unit: &Unit| match (read_with_details(reader, unit), &unordered) {
+        let work = |unit: &Unit| match (read_with_details(reader, request, unit), &unordered) {
             ((Some(read), found), Some(sink)) if read.keys.is_empty() => {
                 (sink(read.rows).map_continue(|()| None), found)
             }
@@ -365,7 +374,13 @@ impl Scan<'_> {
         in_order(pace, units, &work, &mut |at, (read, found)| {
             findings.add(found);
             request.check(findings)?;
-            let Some(read) = read? else { return ControlFlow::Continue(()) };
+            let Some(read) = read? else {
+                return if request.needed_times()(rests[at]) {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                };
+            };
             if request.counting.is_some() && !units[at].has_spans() {
                 repeats.add_times(&read.rows);
             }
@@ -376,7 +391,11 @@ impl Scan<'_> {
 }
 
 /// Reads a unit, and notes what that has involved.
-fn read_with_details(reader: &Reader<'_>, unit: &Unit) -> (Option<Read>, Findings) {
+fn read_with_details(reader: &Reader<'_>, request: &ScanRequest<'_>, unit: &Unit) -> (Option<Read>, Findings) {
+    // The scan goes on beyond its bound as long as the next segment has rows before it.
+    if ![unit.first, unit.last].into_iter().any(request.needed_times()) {
+        return Default::default();
+    }
     let (read, mut found) = reader.read(unit);
     let Findings { outcome, details, .. } = &mut found;
     match &unit.source {

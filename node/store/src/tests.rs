@@ -25,5 +25,6 @@ mod salvage;
 mod scans;
 mod summaries;
 mod tails;
+mod wide;
 mod window_index;
 mod world;

@@ -85,6 +85,7 @@ impl Search<'_> {
 
     /// Returns the selected rows that can be within the limit. `timestamps` has their times, and loses those of the others.
     pub(super) fn within_limit(&self, selected: RowSet, timestamps: &mut Vec<i64>, picking: &dyn Picking) -> RowSet {
+        let selected = self.at_times(selected, timestamps, self.request.needed_times());
         // A result may lack the repeated rows. Without spans, their number is unknown.
         let Some(limit) = picking.limit().filter(|_| self.entry.spans.is_some()) else { return selected };
         let limit = limit + self.entry.repeated.len();
@@ -95,9 +96,17 @@ impl Search<'_> {
         let position = |time: i64| if self.request.newest_first { !time } else { time };
         let mut positions = Vec::from_iter(timestamps.iter().copied().map(position));
         let last = *positions.select_nth_unstable(limit.saturating_sub(1)).1;
-        let mut is_kept = timestamps.iter().map(|time| position(*time) <= last);
-        let selected = selected.filter(self.entry.row_count(), |_| is_kept.next() == Some(true));
-        timestamps.retain(|time| position(*time) <= last);
+        self.at_times(selected, timestamps, |time| position(time) <= last)
+    }
+
+    /// Keeps only the rows, and their `timestamps`, whose times pass a test.
+    fn at_times(&self, selected: RowSet, timestamps: &mut Vec<i64>, is_kept: impl Fn(i64) -> bool) -> RowSet {
+        if timestamps.iter().all(|time| is_kept(*time)) {
+            return selected;
+        }
+        let mut kept = timestamps.iter().map(|time| is_kept(*time));
+        let selected = selected.filter(self.entry.row_count(), |_| kept.next() == Some(true));
+        timestamps.retain(|time| is_kept(*time));
         selected
     }
 }

@@ -91,7 +91,10 @@ impl<'a> Reader<'a> {
     ) -> Result<Option<Read>, ReadError> {
         let header = &chosen.listed.filed.header;
         let entry = &header.blocks[at];
-        let matching = &chosen.matching(entry).collect::<Vec<_>>();
+        let is_needed = self.request.needed_times();
+        let has_needed = |stream: usize| is_needed(entry.span(stream).first) || is_needed(entry.span(stream).last);
+        let matching = chosen.matching(entry).enumerate().map(|(stream, labels)| labels.filter(|_| has_needed(stream)));
+        let matching = &Vec::from_iter(matching);
         let search = Search { request: self.request, filter: self.filter, entry, matching, shared, hidden: None };
         if !header.is_searchable() {
             let bytes = self.view.part(&chosen.listed.filed, at + 1)?.ok_or(ReadError::Damaged)?;
