@@ -134,7 +134,9 @@ prints 'logmesh join 10.0.0.1:7947' on a "! logmesh invite --expires 1s $admin 2
 step "A member becomes a forwarder, and a member again"
 on a 'sed -i "s/^#http = .*/http = \"0.0.0.0:3100\"/" /etc/logmesh/logmesh.toml; systemctl restart logmesh'
 eventually on a "logmesh status --check $admin"
-on b "$(on a "logmesh invite --forwarder $admin" | grep -o 'logmesh join.*') --yes"
+# This host has kept the settings of the earlier release, which collected nothing.
+prints 'collects none' on b "$(on a "logmesh invite --forwarder $admin" | grep -o 'logmesh join.*') --yes"
+on b 'printf "[collect]\nenabled = true\n" >>/etc/logmesh/logmesh.toml; systemctl restart logmesh'
 fails on b 'test -e /etc/logmesh/secret'
 prints '^logmesh 600$' on b 'stat --format "%U %a" /var/lib/logmesh/forwarder.json'
 fails on a ": </dev/tcp/10.0.0.2/7946"

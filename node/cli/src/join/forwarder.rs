@@ -157,7 +157,11 @@ fn start(host: &Host) -> Result<Exit, Failure> {
         let advice = "it keeps trying, so you need no new key. `logmesh status` and `journalctl -u logmesh` say more";
         return Err(Failure::NotDone(format!("no member has answered the service yet; {advice}")));
     };
-    writeln!(stdout(), "Sending the logs of this host to {}.", printable(&member))?;
+    let (logs, advice) = match host.config.collect.enabled {
+        true => ("of this host", ""),
+        false => ("that this node receives", " It collects none of its host; `collect.enabled` turns that on."),
+    };
+    writeln!(stdout(), "Sending the logs {logs} to {}.{advice}", printable(&member))?;
     Ok(Exit::Done)
 }
 
