@@ -216,7 +216,7 @@ fn heal(plan: &Plan, world: &mut World) {
 fn check_idle(plan: &Plan, world: &mut World) -> Result<(), String> {
     let (begin, mut was_idle) = (world.nanos, false);
     loop {
-        let (before, offloaded) = (world.network.traffic, world.offloaded_count);
+        let (before, offloaded, held) = (world.network.traffic, world.offloaded_count, world.segment_counts().sum());
         world.run_for(QUIET_PERIOD);
         if plan.spec.config.shed_pause.is_some() {
             world.measure();
@@ -238,8 +238,8 @@ fn check_idle(plan: &Plan, world: &mut World) -> Result<(), String> {
         }
         let per_node = (after.message_bytes - before.message_bytes) / QUIET_PERIOD.as_secs() / world.hosts.len() as u64;
         if per_node > IDLE_BYTES_PER_SECOND && !plan.damages_disks {
-            // The period in which the work ends still has its messages.
-            if !std::mem::replace(&mut was_idle, true) {
+            // The period in which the work ends still has its messages. A whole handover can fit into one.
+            if world.segment_counts().sum::<usize>() < held || !std::mem::replace(&mut was_idle, true) {
                 continue;
             }
             return Err(format!("an idle mesh is quiet: each node sends {per_node} bytes per second"));
@@ -252,7 +252,8 @@ fn check_idle(plan: &Plan, world: &mut World) -> Result<(), String> {
 /// Checks that the scrub finds corrupt batches that no query reads. The time limit is two scrub periods plus some time
 /// per segment.
 fn check_scrub(plan: &Plan, world: &mut World) -> Result<(), String> {
-    let bound = 2 * plan.spec.config.scrub_period + SCRUB_TIME_PER_SEGMENT * world.segments_most() as u32;
+    let bound =
+        2 * plan.spec.config.scrub_period + SCRUB_TIME_PER_SEGMENT * world.segment_counts().max().unwrap_or(0) as u32;
     let begin = world.nanos;
     while let Some(corrupt) = world.corrupted() {
         if world.nanos - begin > nanos(bound) {

@@ -285,6 +285,8 @@ const FIXED: &[(u64, &str)] = &[
     (10_003_000_004_292, "expired windows that a peer still kept filled each repair round, and hid an older one"),
     (10_003_000_006_737, "nodes sent all deletions every two seconds while their tables differed in expired rows"),
     (10_003_000_009_551, "a rolled-back node answered before it had compared its policies with a live peer"),
+    (10_003_000_011_684, "simulator: it counted a handover that began and ended within one period as idle traffic"),
+    (10_003_000_012_127, "simulator: it expected an old disk to know of an older release's stop once that was retired"),
     (10_000_000_000_711_272, "a batch that was damaged on its only holder blocked all later receipts"),
     (10_000_000_008_110_453, "discarding refused records also gave up the recalled ones of their batch"),
     (10_000_000_011_003_010, "a forwarder stayed forgotten on a member after clocks had jumped by months"),

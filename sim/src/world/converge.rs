@@ -89,10 +89,9 @@ impl World {
         corrupt.next().map(|(id, position)| format!("{position:?} is still corrupt on the disk of {id:?}"))
     }
 
-    /// Returns the largest number of segments on one node.
-    pub fn segments_most(&self) -> usize {
-        let running = self.hosts.values().filter_map(|host| host.replica.as_ref());
-        running.map(|replica| replica.segments().len()).max().unwrap_or(0)
+    /// Returns the number of segments on each running node.
+    pub fn segment_counts(&self) -> impl Iterator<Item = usize> {
+        self.hosts.values().filter_map(|host| Some(host.replica.as_ref()?.segments().len()))
     }
 
     /// Checks the contents of all disks.

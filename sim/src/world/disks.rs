@@ -1,5 +1,6 @@
 //! Changes what disks contain: erases and corrupts them, and replaces them by images.
 
+use logmesh_protocol::member::{Mark, MemberRow};
 use rand::Rng;
 
 use super::{World, node};
@@ -41,7 +42,10 @@ impl World {
     pub(super) fn are_takers_known(&self) -> bool {
         let mut replaced =
             self.hosts.values().filter(|host| host.replaced_at > 0).filter_map(|host| host.replica.as_ref());
-        replaced.all(|it| it.members_table().rows().all(|row| !row.relies_on_takers() || it.knows_takers(row)))
+        // An older release names no takers, and that stays so when it is retired.
+        let is_older = |row: &MemberRow| self.hosts.get(&row.node).is_some_and(|host| !host.versions.know_policies());
+        let relies = |row: &MemberRow| row.relies_on_takers() || (row.mark == Some(Mark::Retired) && is_older(row));
+        replaced.all(|it| it.members_table().rows().all(|row| !relies(row) || it.knows_takers(row)))
     }
 
     fn replace_disk(&mut self, index: u16, disk: Disk, lost: CopyState) {
