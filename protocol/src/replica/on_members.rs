@@ -147,7 +147,10 @@ impl Replica {
     pub(super) fn on_table_changed(&mut self, change: TableChange) {
         match change {
             TableChange::None => {}
-            TableChange::Rows => self.persistence.set_changed(true),
+            TableChange::Rows => {
+                self.persistence.set_changed(true);
+                self.push.on_rows_changed(self.members.has_others());
+            }
             TableChange::Placement => {
                 self.persistence.set_changed(true);
                 self.segments.forget_orders();
