@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use logmesh_protocol::deletion::Deletion;
+use logmesh_protocol::deletion::{Deletion, DeletionTable};
 use logmesh_protocol::message::Message;
 use logmesh_protocol::replica::Input;
 use logmesh_sim::spec::Fault;
@@ -22,17 +22,34 @@ fn a_node_that_hears_a_peer_but_cannot_get_its_deletions_gives_no_complete_answe
 }
 
 #[test]
-fn the_first_part_of_a_large_table_makes_no_answer_complete() {
-    let mut world = mesh(2);
-    world.inject(&Fault::Cut { from: vec![0], to: vec![1], both_ways: false });
-    world.run_for(secs(5));
-    let missed = delete(&mut world, 1, "{a=\"1\"}");
-    world.run_for(secs(6));
-    world.inject(&Fault::HealAll);
-    let rows = (0..500).map(|at| Deletion { query: format!("{{a=\"{at:02005}\"}}"), ..missed.clone() }).collect();
-    let message = Message::Deletions { digest: [1; 16], rows, asks: false };
-    world.send_input(0, Input::Message { from: node(1), message });
-    assert!(!replica(&world, 0).is_reconciled_with(node(1)));
+fn a_large_table_reconciles_only_when_all_its_parts_have_arrived() {
+    let cases: [(&[(usize, bool)], bool); 6] = [
+        (&[(0, false), (1, false), (2, false)], true),
+        (&[(2, false), (0, false), (0, false), (1, false)], true),
+        (&[(0, false), (1, false)], false),
+        (&[(0, false), (2, false)], false),
+        (&[(2, false)], false),
+        (&[(0, false), (1, false), (2, true)], false),
+    ];
+    for (parts, is_reconciled) in cases {
+        let mut world = mesh(2);
+        world.inject(&Fault::Cut { from: vec![0], to: vec![1], both_ways: false });
+        world.run_for(secs(5));
+        let missed = delete(&mut world, 1, "{a=\"1\"}");
+        // With this row, the tables never become equal, so only an answer reconciles them.
+        delete(&mut world, 0, "{a=\"2\"}");
+        world.run_for(secs(6));
+        let mut table = DeletionTable::new();
+        table.merge((0..1100).map(|at| Deletion { query: format!("{{a=\"{at:02005}\"}}"), ..missed.clone() }));
+        let all: Vec<_> = table.rows().cloned().collect();
+        world.inject(&Fault::HealAll);
+        for &(part, asks) in parts {
+            let rows = all.chunks(500).nth(part).unwrap().to_vec();
+            let message = Message::Deletions { digest: table.digest(), rows, asks };
+            world.send_input(0, Input::Message { from: node(1), message });
+        }
+        assert_eq!(replica(&world, 0).is_reconciled_with(node(1)), is_reconciled, "{parts:?}");
+    }
 }
 
 #[test]

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::context::{Context, Timer};
-use super::exchanges::{EXCHANGES_AT_ONCE, Exchange, MESSAGE_ROWS_BYTES, Shared, divide};
+use super::exchanges::{EXCHANGES_AT_ONCE, Exchange, Shared, divide};
 use super::interface::{Announcement, Event, Output, Persistent};
 use super::lifetimes::Lifetimes;
 use super::members::{Members, RETURNING, set_membership};
 use super::saved::Saved;
-use crate::deletion::{Deletion, DeletionTable, QUERY_BYTES_MAX};
+use crate::deletion::{Deletion, DeletionTable};
 use crate::id::NodeId;
 use crate::message::Message;
 use crate::time::Instant;
@@ -39,6 +39,8 @@ pub(super) struct Deletions {
     asked: BTreeMap<NodeId, Instant>,
     /// The peers whose tables have begun to differ since their last answer, and when.
     unconfirmed: BTreeMap<NodeId, Instant>,
+    /// Answers of which only some parts have arrived. At most [`EXCHANGES_AT_ONCE`].
+    arriving: BTreeMap<NodeId, Arriving>,
     /// The first tick since the start at which any peer was reconciled.
     first_reconciled_at: Option<Instant>,
 }
@@ -49,6 +51,14 @@ struct Known {
     at: Instant,
     /// Whether the table is on the peer's disk.
     is_durable: bool,
+}
+
+/// The parts of a peer's table that have arrived.
+struct Arriving {
+    since: Instant,
+    /// The digest of the whole table.
+    digest: [u8; 16],
+    rows: DeletionTable,
 }
 
 /// Rows of a peer's table.
@@ -162,8 +172,8 @@ impl Deletions {
     }
 
     pub(super) fn on_rows(&mut self, context: &mut Context, members: &Members, received: Received) {
+        let is_answer = self.completes_answer(context, &received);
         let Received { from, digest, rows, asks } = received;
-        let is_answer = !asks && !may_continue(&rows);
         // Ignore expired rows. The next tick would remove them again.
         let rows: Vec<_> = rows.into_iter().filter(|row| !self.lifetimes.is_over(context, row.id(), row)).collect();
         let is_news = self.is_reconciled_with(from)
@@ -188,6 +198,26 @@ impl Deletions {
         } else if asks && (!is_equal || self.saved.has_failed()) {
             self.send_rows(context, from, false);
         }
+    }
+
+    /// Tells whether all parts of a peer's answer have now arrived. Any of them can be lost, so only the digest of their rows
+    /// proves it. The last part of a question does not count, so a question is never taken for an answer.
+    fn completes_answer(&mut self, context: &Context, received: &Received) -> bool {
+        let earlier = self.arriving.remove(&received.from).filter(|it| it.digest == received.digest);
+        if received.asks {
+            return false;
+        }
+        let mut arriving = earlier.unwrap_or_else(|| Arriving {
+            since: context.now.instant,
+            digest: received.digest,
+            rows: DeletionTable::new(),
+        });
+        arriving.rows.merge(received.rows.iter().cloned());
+        let is_whole = arriving.rows.digest() == received.digest;
+        if !is_whole && self.arriving.len() < EXCHANGES_AT_ONCE {
+            self.arriving.insert(received.from, arriving);
+        }
+        is_whole
     }
 
     /// Notes that a peer has a table with this digest on its disk.
@@ -260,6 +290,7 @@ impl Deletions {
         let is_late = |node: &NodeId| self.asked.get(node).is_some_and(|at| context.ago(*at) >= ANSWER_WAIT);
         self.reconciled.retain(|node| members.is_live(*node) && !(is_late(node) && self.exchange.differs(*node)));
         self.asked.retain(|_, at| context.ago(*at) < ANSWER_WAIT);
+        self.arriving.retain(|_, it| context.ago(it.since) < GOSSIP_WAIT);
         // Tables can differ in expired rows for long, and a tick asks only a few peers.
         self.unconfirmed.retain(|_, at| context.ago(*at) < GOSSIP_WAIT);
         // A node that has lost its deletions asks all live members, because gossip may not have told it yet whose
@@ -298,24 +329,12 @@ impl Deletions {
             self.asked.entry(to).or_insert(context.now.instant);
         }
         let digest = self.table.digest();
-        let mut parts = divide(self.table.rows(), size_bytes);
-        if parts.last().is_some_and(|rows| may_continue(rows)) {
-            parts.push(Vec::new());
-        }
+        let parts = divide(self.table.rows(), |row| row.query.len() + row.tenant.len() + ROW_BYTES);
         let last = parts.len() - 1;
         for (at, rows) in parts.into_iter().enumerate() {
             context.send(to, Message::Deletions { digest, rows, asks: asks && at == last });
         }
     }
-}
-
-/// Tells whether a message is so full that further rows may follow. Until they arrive, this node may lack deletions.
-fn may_continue(rows: &[Deletion]) -> bool {
-    rows.iter().map(size_bytes).sum::<usize>() > MESSAGE_ROWS_BYTES - 2 * QUERY_BYTES_MAX
-}
-
-fn size_bytes(row: &Deletion) -> usize {
-    row.query.len() + row.tenant.len() + ROW_BYTES
 }
 
 /// After a peer has said that it has the same table, gossip to the contrary is ignored for this time. Gossip is slower

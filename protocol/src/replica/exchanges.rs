@@ -141,4 +141,4 @@ pub(super) const EXCHANGES_AT_ONCE: usize = 3;
 /// Maximum time between two exchanges with a peer whose answers change nothing.
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 /// Approximate maximum size of the rows in one message: a quarter of the codec's limit.
-pub(super) const MESSAGE_ROWS_BYTES: usize = crate::codec::MESSAGE_BYTES_MAX / 4;
+const MESSAGE_ROWS_BYTES: usize = crate::codec::MESSAGE_BYTES_MAX / 4;
