@@ -149,7 +149,8 @@ impl Replica {
             TableChange::None => {}
             TableChange::Rows => {
                 self.persistence.set_changed(true);
-                self.push.on_rows_changed(self.members.has_others());
+                // Whether a segment is finished depends on members without a place, too.
+                self.push.reopen_all();
             }
             TableChange::Placement => {
                 self.persistence.set_changed(true);

@@ -37,8 +37,6 @@ pub(super) struct Push {
     ready: BTreeSet<NodeId>,
     /// Increases whenever the set of nodes that can take batches may have changed.
     ability_epoch: u64,
-    /// Whether segments may have been finished because the mesh had no other member.
-    was_alone: bool,
 }
 
 /// One segment of the present journal.
@@ -73,13 +71,6 @@ impl Push {
 
     pub(super) fn reopen_all(&mut self) {
         self.open.extend(self.outgoing.keys());
-    }
-
-    /// Reacts to a change of the member table that leaves the placement as it is, such as the return of a leaving member.
-    pub(super) fn on_rows_changed(&mut self, has_others: bool) {
-        if has_others && std::mem::take(&mut self.was_alone) {
-            self.reopen_all();
-        }
     }
 
     /// Reacts to a change of the nodes that can accept batches.
@@ -122,7 +113,6 @@ impl Push {
     /// Finds holders that have been away for so long that they need a stand-in. Asks peers again what they hold if they
     /// have not answered. Called once a second.
     pub(super) fn tick(&mut self, scope: &mut Scope<'_>) {
-        self.was_alone = !scope.members.has_others();
         self.open = self.open().filter(|id| !self.is_finished(scope.facts(), id)).copied().collect();
         if scope.members.has_standin_change(scope.context) {
             self.on_ability_changed();
