@@ -161,7 +161,7 @@ const ADMIN: Layers =
     &[("state", "views dashboards rules quotes archive services"), ("work", "changes objects transfer jobs")];
 
 const STORE: Layers = &[
-    ("basics", "settings cores reads stats keys options directory disk error"),
+    ("basics", "settings cores reads stats period keys options directory disk error"),
     (
         "encoding",
         "columns sort_rows block spans twins tally sections layout header escaped_rows batch notes row_order searchable old
@@ -169,7 +169,7 @@ const STORE: Layers = &[
     ),
     (
         "caches",
-        "footprints label_index shared_labels catalog tail_run known_extents known_indexes tail_cache tail_times unsummarized
+        "footprints label_index shared_labels catalog ticks tail_run known_extents known_indexes tail_cache tail_times unsummarized
          unindexed scattered stale upkeep",
     ),
     ("database", "format readers foreign db files held tail pieces read_extents index partial window_index contents marks drop"),

@@ -35,6 +35,7 @@ use crate::known_extents::{Change, KnownExtents};
 use crate::known_indexes::{KnownIndexes, Moment};
 use crate::old;
 use crate::options::WRITE_BUFFERS;
+use crate::period::Period;
 use crate::readers::Readers;
 use crate::reads::Delays;
 use crate::scattered::Scattered;
@@ -191,9 +192,10 @@ impl Db {
         written.inspect_err(|_| outdated.iter().for_each(|id| self.unsummarized.lock().doubt_placeholder(id)))
     }
 
-    /// Runs `write`, which may change the indexes of `windows`. The caller must hold [`Db::changing`].
+    /// Runs `write`, which may change the indexes that have `windows`. The caller must hold [`Db::changing`].
     pub(crate) fn change_indexes<T>(&self, windows: &[Window], write: impl FnOnce() -> T) -> T {
-        self.known_indexes.change(windows, || (write(), self.rocks.latest_sequence_number()))
+        let periods = Vec::from_iter(windows.iter().flat_map(|window| [Period::hour(*window), Period::day(*window)]));
+        self.known_indexes.change(&periods, || (write(), self.rocks.latest_sequence_number()))
     }
 
     /// Marks segments as stale in the window indexes that have them. A [`Change::Rewrite`] deletes these indexes, because they
@@ -202,24 +204,27 @@ impl Db {
         let (family, settings) = (self.family(Family::Extents), self.family(Family::Settings));
         let mut segments = segments.to_vec();
         segments.sort_unstable_by_key(|segment| segment.window);
-        for same in segments.chunk_by(|one, other| one.window == other.window) {
+        self.unindexed.lock().building.take_if(|building| segments.iter().any(|id| building.contains(id)));
+        for (period, same) in Period::divide(&segments, Period::hour).chain(Period::divide(&segments, Period::day)) {
             let has_any = |ids: &[u8]| ids.as_chunks().0.iter().any(|id| same.contains(&SegmentId::from_bytes(id)));
-            let window = same[0].window;
-            let sources = self.rocks.get_pinned_cf(family, index_key(window, IndexPage::Sources));
-            self.unindexed.lock().building.take_if(|building| same.iter().any(|id| building.contains(id)));
+            let sources = self.rocks.get_pinned_cf(family, index_key(period, IndexPage::Sources));
             if sources.is_ok_and(|ids| !ids.is_some_and(|ids| has_any(&ids))) {
                 continue;
             }
-            let cover = (change != Change::Rewrite).then(|| self.rocks.get_pinned_cf(settings, cover_key(window)));
+            let cover = (change != Change::Rewrite).then(|| self.rocks.get_pinned_cf(settings, cover_key(period)));
             if let Some(cover) = cover.and_then(|cover| with_stale(&cover.ok()??, same)) {
-                batch.put_cf(settings, cover_key(window), cover);
+                batch.put_cf(settings, cover_key(period), cover);
             } else {
-                let (start, end) = index_bounds(window);
-                batch.delete_range_cf(family, start, end);
-                batch.delete_cf(settings, cover_key(window));
+                self.delete_index(period, batch);
             }
-            self.unindexed.lock().note(window);
+            self.unindexed.lock().note(same[0].window);
         }
+    }
+
+    pub(crate) fn delete_index(&self, period: Period, batch: &mut WriteBatch) {
+        let (start, end) = index_bounds(period);
+        batch.delete_range_cf(self.family(Family::Extents), start, end);
+        batch.delete_cf(self.family(Family::Settings), cover_key(period));
     }
 
     /// Writes the result of `build` atomically and durably. Calls it for each attempt, because RocksDB consumes the batch.

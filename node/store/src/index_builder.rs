@@ -9,7 +9,7 @@ use std::hash::BuildHasher;
 use foldhash::fast::RandomState;
 use logmesh_base::codec;
 use logmesh_base::record::{metadata_pairs, put_metadata};
-use logmesh_base::segment::{ExtentId, Window};
+use logmesh_base::segment::ExtentId;
 use logmesh_base::varint::{put_bytes, put_u64, take_bytes};
 use logmesh_blocks::{RowSet, add_marks};
 
@@ -23,6 +23,7 @@ use crate::index::DetachedIndex;
 use crate::keys::IndexPage;
 use crate::label_index::{hash_of, prefix_hashes};
 use crate::partial::Sliced;
+use crate::period::Period;
 use crate::pieces::StoredPart;
 use crate::searchable;
 use crate::sections::Tag;
@@ -30,29 +31,30 @@ use crate::sort_rows::{label_of, stream_order};
 use crate::spans::Span;
 use crate::summaries::RecoveredSegment;
 use crate::tally::{Tally, slot_of};
+use crate::ticks::Ticks;
 use crate::window_index::{
-    Bin, Bins, Cover, Covered, CoveredLabel, CoveredTenant, Halves, Names, PAGE_ITEMS, ROLLUPS, Stream, VERSION,
-    halves, postings_pages,
+    Bin, Bins, Cover, Covered, CoveredLabel, CoveredTenant, Names, PAGE_ITEMS, ROLLUPS, Stream, VERSION, postings_pages,
 };
 
 /// The stored form of an index.
 #[derive(Default)]
 pub(crate) struct Built {
-    /// `None` if the window has few streams.
+    /// `None` if the period needs no index, or if it is a day that does not fit into one.
     pub(crate) cover: Option<Vec<u8>>,
     pub(crate) pages: Vec<(IndexPage, Vec<u8>)>,
 }
 
 /// Returns an index of as many of these segments as fit into its memory, or `None` if a header cannot be read.
-pub(crate) fn build(view: &View<'_>, window: Window, mut segments: &[RecoveredSegment]) -> Option<Built> {
+pub(crate) fn build(view: &View<'_>, period: Period, mut segments: &[RecoveredSegment]) -> Option<Built> {
     if !has_many_streams(view, segments)? {
         return Some(Built::default());
     }
     let mut builder = loop {
         let (cover, heads, rows, tenants) = Default::default();
-        let mut builder = Builder { view, window, cover, heads, rows, tenants };
+        let mut builder = Builder { view, period, cover, heads, rows, tenants };
         match builder.add_all(segments)? {
             whole if whole == segments.len() => break builder,
+            _ if period.is_day => return Some(Built::default()),
             whole => segments = &segments[..whole],
         }
     };
@@ -88,7 +90,7 @@ fn extents_of(found: &RecoveredSegment) -> impl Iterator<Item = ExtentId> {
 
 struct Builder<'a> {
     view: &'a View<'a>,
-    window: Window,
+    period: Period,
     cover: Cover,
     /// The [`DetachedIndex`] of each extent, or nothing.
     heads: Vec<Vec<u8>>,
@@ -113,8 +115,8 @@ struct Tenant {
 /// A stream of the extents so far.
 #[derive(Default)]
 struct Growing {
-    active: Halves,
-    shared: Halves,
+    active: Ticks,
+    shared: Ticks,
     /// Contains all its spans.
     hull: Option<Span>,
     last_bin: usize,
@@ -130,8 +132,8 @@ impl Builder<'_> {
             self.cover.segments.push(found.segment);
             for id in extents_of(found) {
                 let filed = self.header(&id)?;
-                let (blocks, own) =
-                    (&filed.header.blocks, self.window.start().as_nanos()..self.window.end().as_nanos());
+                let (blocks, window) = (&filed.header.blocks, found.segment.window);
+                let own = window.start().as_nanos()..window.end().as_nanos();
                 // The first and the last window also have the records beyond them.
                 if !blocks.iter().all(|block| own.contains(&block.first) && own.contains(&block.last)) {
                     return Some(at);
@@ -159,6 +161,7 @@ impl Builder<'_> {
     fn add_extent(&mut self, filed: &Filed) -> usize {
         let (header, extent) = (&filed.header, self.cover.extents.len() as u32);
         let (segment, ExtentId { from, to, .. }) = (self.cover.segments.len() as u32 - 1, header.id);
+        let (period, window) = (self.period, header.id.segment.window);
         self.cover.extents.push(Covered { segment, from, to, first: header.first, last: header.last });
         let head = DetachedIndex::encode(self.view, filed).unwrap_or_default();
         let mut bytes = head.len() + size_of::<Covered>();
@@ -177,22 +180,22 @@ impl Builder<'_> {
                 let counted = tally_of(self.view, filed, place).and_then(|it| Some((tenant.add_metadata(&it.0)?, it)));
                 for (stream, number) in numbers.iter().enumerate() {
                     let (growing, span) = (&mut tenant.streams[*number], block.span(stream));
-                    growing.add_span(self.window, span);
+                    growing.add_span(period, span);
                     if counted.is_none() {
-                        growing.active |= halves(self.window, Times { first: span.first, last: span.last });
+                        growing.active |= period.ticks(Times { first: span.first, last: span.last });
                         cells.push((Bin { extent, slot: 0, level: None }, *number, (0, 0)));
                     }
                 }
                 tenant.rows += block.row_count() as u64;
                 tenant.lines_bytes += u64::from(block.lines_bytes);
                 let Some((levels, (tally, sizes))) = counted else { continue };
-                let first_slot = (slot_of(block.first) - slot_of(self.window.start().as_nanos())) as u8;
+                let first_slot = (slot_of(block.first) - slot_of(window.start().as_nanos())) as u8;
                 cells.extend(tally.cells.iter().zip(sizes).map(|(cell, size)| {
                     let (slot, level) = (first_slot.saturating_add(cell.slot), Some(levels[usize::from(cell.level)]));
                     (Bin { extent, slot, level }, numbers[usize::from(cell.stream)], (cell.count, size))
                 }));
             }
-            bytes += tenant.add_cells(cells);
+            bytes += tenant.add_cells(cells, |slot| period.tick_of(window, u32::from(slot / 2)));
         }
         bytes
     }
@@ -228,7 +231,7 @@ fn count_rows(view: &View<'_>, filed: &Filed, at: usize) -> Option<(Tally, Vec<u
 }
 
 impl Tenant {
-    fn shared(&self) -> Halves {
+    fn shared(&self) -> Ticks {
         self.streams.iter().fold(0, |all, stream| all | stream.shared)
     }
 
@@ -257,7 +260,7 @@ impl Tenant {
     }
 
     /// Adds the counts and sizes of one extent, each with its bin and its stream. Returns the memory that they have added.
-    fn add_cells(&mut self, mut cells: Vec<(Bin, usize, (u32, u32))>) -> usize {
+    fn add_cells(&mut self, mut cells: Vec<(Bin, usize, (u32, u32))>, tick_of: impl Fn(u8) -> Ticks) -> usize {
         cells.sort_unstable_by_key(|(bin, ..)| *bin);
         let (bins, mut bytes) = (&mut self.bins.bins, 0);
         for (bin, stream, amounts) in cells {
@@ -265,7 +268,7 @@ impl Tenant {
                 bins.push(bin);
                 bytes += size_of::<Bin>();
             }
-            self.streams[stream].active |= Halves::from(bin.level.is_some()) << (bin.slot / 2);
+            self.streams[stream].active |= bin.level.map_or(0, |_| tick_of(bin.slot));
             bytes += self.streams[stream].add_cell(bins.len() - 1, amounts);
         }
         bytes
@@ -330,12 +333,12 @@ impl Growing {
     }
 
     /// Notes the times at which a further block may repeat entries of the earlier ones.
-    fn add_span(&mut self, window: Window, span: Span) {
+    fn add_span(&mut self, period: Period, span: Span) {
         let Some(hull) = &mut self.hull else { return self.hull = Some(span) };
         let common = Times { first: hull.first.max(span.first), last: hull.last.min(span.last) };
         let only_touches = span.first == hull.last && span.first_lines & hull.last_lines == 0;
         if common.first <= common.last && !only_touches {
-            self.shared |= halves(window, common);
+            self.shared |= period.ticks(common);
         }
         let last = hull.last.max(span.last);
         let lines_at_last = |it: &Span| if it.last == last { it.last_lines } else { 0 };
@@ -356,7 +359,7 @@ impl Pages {
     /// Adds the postings and the lists of streams or rollups. Returns the names of their labels.
     fn add_streams(&mut self, owner: u32, streams: &[(&[u8], &Growing)]) -> Option<Names> {
         // Most labels are shared by many streams.
-        let mut labels = HashMap::<_, (Halves, Vec<u32>), RandomState>::default();
+        let mut labels = HashMap::<_, (Ticks, Vec<u32>), RandomState>::default();
         for (number, (bytes, stream)) in (0_u32..).zip(streams) {
             let input = &mut &**bytes;
             while !input.is_empty() {

@@ -3,6 +3,8 @@
 
 use logmesh_base::segment::{Class, ExtentId, SegmentId, Window};
 
+use crate::period::Period;
+
 /// The column families.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Family {
@@ -75,9 +77,9 @@ pub(crate) fn scattered_key(segment: &SegmentId) -> Vec<u8> {
     [SCATTERED.start, &segment.to_bytes()].concat()
 }
 
-/// Returns the key of the cover of a window's index in [`Family::Settings`]. Those of all windows are neighbours.
-pub(crate) fn cover_key(window: Window) -> Vec<u8> {
-    [COVERS.start, &window.0.to_be_bytes()].concat()
+/// Returns the key of the cover of an index in [`Family::Settings`]. Those of all periods are neighbours.
+pub(crate) fn cover_key(period: Period) -> Vec<u8> {
+    [COVERS.start, &period.first.0.to_be_bytes(), if period.is_day { &[DAY_KINDS] } else { &[] }].concat()
 }
 
 /// A page of a window index. The numbers are those of a tenant, and of a page in a list.
@@ -99,7 +101,7 @@ pub(crate) enum IndexPage {
 }
 
 /// Returns the key of a page. It has no text of users, because RocksDB copies keys into files that no purge rewrites.
-pub(crate) fn index_key(window: Window, page: IndexPage) -> Vec<u8> {
+pub(crate) fn index_key(period: Period, page: IndexPage) -> Vec<u8> {
     let (kind, tenant, number) = match page {
         IndexPage::Sources => (0, 0, 0),
         IndexPage::Stripes => (0, 0, 1),
@@ -113,14 +115,15 @@ pub(crate) fn index_key(window: Window, page: IndexPage) -> Vec<u8> {
         IndexPage::Sizes(tenant, number) => (8, tenant, number),
         IndexPage::Ids(number) => (9, 0, number),
     };
-    [&index_bounds(window).0[..], &[kind], &tenant.to_be_bytes(), &number.to_be_bytes()].concat()
+    let mut start = index_bounds(period).0;
+    *start.last_mut().expect("the bound ends with the first kind") += kind;
+    [&start[..], &tenant.to_be_bytes(), &number.to_be_bytes()].concat()
 }
 
-/// Returns the bounds of the keys of a window's index. They follow the [`segment_bounds`] of all its segments.
-pub(crate) fn index_bounds(window: Window) -> (Vec<u8>, Vec<u8>) {
-    let start = [&window.0.to_be_bytes()[..], &[0xff; SegmentId::BYTES - 4 + 21]].concat();
-    let end = [&start[..], &[0xff]].concat();
-    (start, end)
+/// Returns the bounds of the keys of an index. They follow the [`segment_bounds`] of all segments of its first window.
+pub(crate) fn index_bounds(period: Period) -> (Vec<u8>, Vec<u8>) {
+    let key = |kind: u8| [&period.first.0.to_be_bytes()[..], &[0xff; SegmentId::BYTES - 4 + 21], &[kind]].concat();
+    if period.is_day { (key(DAY_KINDS), key(0xff)) } else { (key(0), key(DAY_KINDS)) }
 }
 
 /// Where the parts of an extent are stored.
@@ -316,6 +319,8 @@ impl LedgerKey {
 pub(crate) const SUMMARIES: std::ops::Range<&[u8]> = b"summary/".as_slice()..b"summary0".as_slice();
 pub(crate) const SCATTERED: std::ops::Range<&[u8]> = b"scattered/".as_slice()..b"scattered0".as_slice();
 pub(crate) const COVERS: std::ops::Range<&[u8]> = b"cover/".as_slice()..b"cover0".as_slice();
+/// Added to the kind of a page in the index of a day.
+const DAY_KINDS: u8 = 0x80;
 pub(crate) const BATCH_KEY_BYTES: usize = SegmentId::BYTES + 4;
 pub(crate) const EXTENT_KEY_BYTES: usize = SegmentId::BYTES + 8;
 pub(crate) const PACK_KEY_BYTES: usize = 4 + 4 + 8;

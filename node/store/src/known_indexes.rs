@@ -1,4 +1,4 @@
-//! Keeps decoded parts of [window indexes](crate::window_index). A month has 720 of them, and reading the parts of a quiet window
+//! Keeps decoded parts of [window indexes](crate::window_index). A month has up to 720 of them, and reading the parts of a quiet one
 //! takes many times longer than using them.
 
 use std::any::Any;
@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use logmesh_base::segment::Window;
 use parking_lot::Mutex;
 
 use crate::catalog::UNUSED_MAX;
 use crate::keys::IndexPage;
+use crate::period::Period;
 
 /// The parts that readers have used recently. Every write that changes one must go through [`KnownIndexes::change`].
 pub(crate) struct KnownIndexes {
@@ -18,7 +18,7 @@ pub(crate) struct KnownIndexes {
     bytes_max: usize,
 }
 
-/// A part of the index of a window. Each is always decoded to the same type.
+/// A part of the index of a period. Each is always decoded to the same type.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum IndexPart {
     Cover,
@@ -35,11 +35,11 @@ pub(crate) struct Moment {
 }
 
 struct State {
-    known: BTreeMap<(Window, IndexPart), Known>,
+    known: BTreeMap<(Period, IndexPart), Known>,
     bytes: usize,
-    /// For each window, RocksDB's last write at the end of its latest change, or [`RUNNING`].
-    changed: BTreeMap<Window, u64>,
-    /// The same for the windows that `changed` lacks.
+    /// For each period, RocksDB's last write at the end of its latest change, or [`RUNNING`].
+    changed: BTreeMap<Period, u64>,
+    /// The same for the periods that `changed` lacks.
     oldest: u64,
     /// When a reader has last found nothing more to evict.
     exhausted: Instant,
@@ -62,7 +62,7 @@ impl KnownIndexes {
     pub(crate) fn find_or_read<T: Any + Send + Sync>(
         &self,
         moment: Moment,
-        key: (Window, IndexPart),
+        key: (Period, IndexPart),
         read: impl FnOnce() -> Option<(T, usize)>,
     ) -> Option<Arc<T>> {
         if let Some(value) = self.state.lock().find(moment, &key) {
@@ -80,13 +80,13 @@ impl KnownIndexes {
         Some(value)
     }
 
-    /// Runs `write`, which may change the indexes of `windows`, and also returns the number of RocksDB's last write. Changes must
+    /// Runs `write`, which may change the indexes of `periods`, and also returns the number of RocksDB's last write. Changes must
     /// not overlap in time.
-    pub(crate) fn change<T>(&self, windows: &[Window], write: impl FnOnce() -> (T, u64)) -> T {
-        windows.iter().for_each(|window| self.state.lock().forget(*window));
+    pub(crate) fn change<T>(&self, periods: &[Period], write: impl FnOnce() -> (T, u64)) -> T {
+        periods.iter().for_each(|period| self.state.lock().forget(*period));
         let (written, last_write) = write();
         let state = &mut *self.state.lock();
-        state.changed.extend(windows.iter().map(|window| (*window, last_write)));
+        state.changed.extend(periods.iter().map(|period| (*period, last_write)));
         if state.changed.len() > CHANGED_MAX {
             (state.changed, state.oldest) = (BTreeMap::new(), last_write);
         }
@@ -101,21 +101,21 @@ impl KnownIndexes {
 }
 
 impl State {
-    fn find(&mut self, moment: Moment, key: &(Window, IndexPart)) -> Option<Arc<dyn Any + Send + Sync>> {
+    fn find(&mut self, moment: Moment, key: &(Period, IndexPart)) -> Option<Arc<dyn Any + Send + Sync>> {
         let is_current = self.is_current(moment, key.0);
         let known = self.known.get_mut(key).filter(|_| is_current)?;
         known.used = known.used.max(moment.taken);
         Some(known.value.clone())
     }
 
-    /// Whether a snapshot has the last change of a window.
-    fn is_current(&self, moment: Moment, window: Window) -> bool {
-        self.changed.get(&window).copied().unwrap_or(self.oldest) <= moment.last_write
+    /// Whether a snapshot has the last change of a period.
+    fn is_current(&self, moment: Moment, period: Period) -> bool {
+        self.changed.get(&period).copied().unwrap_or(self.oldest) <= moment.last_write
     }
 
-    fn forget(&mut self, window: Window) {
-        self.changed.insert(window, RUNNING);
-        let own = self.known.range((window, IndexPart::Cover)..).take_while(|((other, _), _)| *other == window);
+    fn forget(&mut self, period: Period) {
+        self.changed.insert(period, RUNNING);
+        let own = self.known.range((period, IndexPart::Cover)..).take_while(|((other, _), _)| *other == period);
         for key in Vec::from_iter(own.map(|(key, _)| key.clone())) {
             self.remove(&key);
         }
@@ -134,7 +134,7 @@ impl State {
     }
 
     /// Returns the size of the removed part.
-    fn remove(&mut self, key: &(Window, IndexPart)) -> usize {
+    fn remove(&mut self, key: &(Period, IndexPart)) -> usize {
         let bytes = self.known.remove(key).map_or(0, |known| known.bytes);
         self.bytes -= bytes;
         bytes
@@ -157,12 +157,14 @@ const PART_BYTES: usize = 256;
 
 #[cfg(test)]
 mod tests {
+    use logmesh_base::segment::Window;
+
     use super::*;
 
     /// Reads a cover of 1,000 bytes whose stored value is the number of the snapshot.
     fn read(known: &KnownIndexes, moment: Moment, window: u32) -> u64 {
         let stored = || Some((moment.last_write, 1_000 - PART_BYTES));
-        *known.find_or_read(moment, (Window(window), IndexPart::Cover), stored).unwrap()
+        *known.find_or_read(moment, (Period::hour(Window(window)), IndexPart::Cover), stored).unwrap()
     }
 
     fn at(last_write: u64) -> Moment {
@@ -176,7 +178,7 @@ mod tests {
             let known = KnownIndexes::new(1 << 20);
             let both = |last_write| [1, 2].map(|window| read(&known, at(last_write), window));
             assert_eq!([both(1), both(2)], [[1, 1], [1, 1]]);
-            let windows = Vec::from_iter((3..3 + others).chain([1]).map(Window));
+            let windows = Vec::from_iter((3..3 + others).chain([1]).map(Window).map(Period::hour));
             assert_eq!(known.change(&windows, || ([both(3), both(4)], 5)), [[3, 1], [4, 1]]);
             assert_eq!([4, 5, 6, 3].map(|last_write| both(last_write)[0]), [4, 5, 5, 3]);
         }

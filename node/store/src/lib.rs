@@ -53,6 +53,7 @@ mod opened;
 mod options;
 mod pack;
 mod partial;
+mod period;
 mod pieces;
 mod quarantine;
 mod read_extents;
@@ -87,6 +88,7 @@ mod tally;
 mod tenants;
 #[cfg(test)]
 mod tests;
+mod ticks;
 mod twins;
 mod unindexed;
 mod unsummarized;

@@ -9,7 +9,8 @@ use crate::db::{Db, View};
 use crate::directory::DATABASE;
 use crate::error::ReadError;
 use crate::held::Held;
-use crate::keys::{Family, SCATTERED};
+use crate::keys::{Family, SCATTERED, cover_key};
+use crate::period::Period;
 use crate::summaries::RecoveredSegment;
 use crate::unindexed::Unindexed;
 use crate::unsummarized::{List, Unsummarized};
@@ -35,7 +36,11 @@ pub(crate) fn recover(db: &Db) -> Result<Vec<RecoveredSegment>, ReadError> {
     let unsummarized = segments.iter().filter(|found| found.summary.is_none()).map(|found| found.segment);
     *db.unsummarized.lock() = Unsummarized::recovered(list, unsummarized);
     let windows = segments.iter().filter(|found| found.summary.is_some()).map(|found| found.segment.window);
-    *db.unindexed.lock() = Unindexed::recovered(windows.collect());
+    let windows = BTreeSet::from_iter(windows);
+    let mut days = Vec::from_iter(windows.iter().copied().map(Period::day));
+    days.dedup();
+    days.retain(|day| view.value(Family::Settings, &cover_key(*day)).is_ok_and(|cover| cover.is_some()));
+    *db.unindexed.lock() = Unindexed::recovered(&windows, days);
     for item in view.range(Family::Settings, SCATTERED.start, SCATTERED.end) {
         let segment = item?.0.last_chunk().map(SegmentId::from_bytes);
         db.scattered.lock().marks.extend(segment.map(|segment| (segment, 0)));

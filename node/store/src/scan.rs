@@ -51,6 +51,7 @@ use twox_hash::XxHash3_64;
 use crate::db::View;
 use crate::error::ReadError;
 use crate::header::IndexSize;
+use crate::period::Period;
 pub use crate::scan::accepted::{AcceptedSink, Page, Portion, Unread};
 pub(crate) use crate::scan::accepted::{portions, scan_accepted};
 pub use crate::scan::details::ScanDetails;
@@ -245,7 +246,7 @@ impl Scan<'_> {
         ControlFlow::Continue(())
     }
 
-    /// Takes whole windows from the front of `later`, of which up to `count` have an index. Consults these, and passes on
+    /// Takes whole periods from the front of `later`, until `count` windows have an index. Consults these, and passes on
     /// their counts. Returns the segments that remain, in reading order.
     fn narrow(
         &mut self,
@@ -255,14 +256,20 @@ impl Scan<'_> {
     ) -> ControlFlow<(), Vec<SegmentId>> {
         let Self { request, planner, unordered, findings, .. } = self;
         let (began, mut len, mut narrowed, mut times) = (Instant::now(), 0, BTreeMap::new(), BTreeMap::new());
-        let windows = later.chunk_by(|one, other| one.window == other.window).inspect(|same| len += same.len());
+        let periods = planner.view.by_period(later).inspect(|(_, same)| len += same.len());
         let asks_objects = planner.view.foreign().is_some() && planner.skipper.has_id();
-        let is_indexed = |same: &&[SegmentId]| {
-            asks_objects || request.uses_window_indexes && planner.view.may_have_index(same[0].window)
-        };
-        let windows = Vec::from_iter(windows.filter(is_indexed).take(count));
-        let of_window = |same: &&[SegmentId]| {
-            let mut found = narrower.narrow(same).unwrap_or_default();
+        let mut periods = periods
+            .filter(|(period, _)| asks_objects || request.uses_window_indexes && planner.view.may_have_index(*period));
+        let (mut taken, mut windows) = (Vec::new(), 0);
+        while windows < count
+            && let Some((period, same)) = periods.next()
+        {
+            windows += period.window_count() as usize;
+            taken.push((period, same));
+        }
+        drop(periods);
+        let of_period = |(period, same): &(Period, &[SegmentId])| {
+            let mut found = narrower.narrow(*period, same).unwrap_or_default();
             let mut rows = std::mem::take(&mut found.rows).into_iter();
             let flow = unordered.map_or(ControlFlow::Continue(()), |sink| rows.try_for_each(sink));
             (flow, found)
@@ -270,8 +277,8 @@ impl Scan<'_> {
         planner.compared.write().clear();
         let (pace, mut done) = (Pace::of_windows(planner.view), HashSet::<_, RandomState>::default());
         // Most windows of a long range take less time than passing a result between threads.
-        let chunks = Vec::from_iter(windows.chunks(windows.len().div_ceil(ROUND_CHUNKS).max(1)));
-        let work = |windows: &&[&[SegmentId]]| Vec::from_iter(windows.iter().map(of_window));
+        let chunks = Vec::from_iter(taken.chunks(taken.len().div_ceil(ROUND_CHUNKS).max(1)));
+        let work = |periods: &&[(Period, &[SegmentId])]| Vec::from_iter(periods.iter().map(of_period));
         in_order(pace, &chunks, &work, &mut |_, results| {
             results.into_iter().try_for_each(|(flow, found)| {
                 narrowed.extend(found.segments);

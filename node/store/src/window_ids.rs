@@ -1,10 +1,9 @@
 //! Adds [stripes of ids](crate::id_stripes) to the index of a window. They are far larger than its other pages, so they are
 //! written only once the window has ended, and without the write-ahead log.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use logmesh_base::codec;
-use logmesh_base::segment::Window;
 use logmesh_blocks::Index;
 use rocksdb::{IngestExternalFileOptions, SstFileWriter, WriteBatch};
 
@@ -15,24 +14,26 @@ use crate::id_stripes::Stripes;
 use crate::index::DetachedIndex;
 use crate::keys::{Family, IndexPage, index_key};
 use crate::options::family_options;
+use crate::period::Period;
 use crate::window_index::{STRIPED_EXTENTS_MIN, VERSION, WindowIndex};
 
 impl Db {
     /// Writes the stripes of a window, if its index lacks them. Returns false if they must wait until the window is quiet.
     /// Each late record leads to a new index without them, so they are written again only after `pause`.
-    pub(crate) fn stripe_ids(&self, window: Window, is_quiet: bool, pause: Duration) -> Result<bool, WriteError> {
-        if !self.unindexed.lock().present.contains(&window) {
+    pub(crate) fn stripe_ids(&self, period: Period, is_quiet: bool, pause: Duration) -> Result<bool, WriteError> {
+        // The extents of a day are so small that their own pages are read as fast as a stripe.
+        if period.is_day || !self.unindexed.lock().present.contains(&period) {
             return Ok(true);
         }
         // With the lock, each change that deletes the index of the view finds `building`.
         let changing = self.changing.lock();
         let view = self.view();
-        self.unindexed.lock().building = Some(view.index_sources(window)?);
+        self.unindexed.lock().building = Some(view.index_sources(period)?);
         drop(changing);
-        let index = view.window_index(window, "").filter(|index| index.cover.extents.len() >= STRIPED_EXTENTS_MIN);
+        let index = view.window_index(period, "").filter(|index| index.cover.extents.len() >= STRIPED_EXTENTS_MIN);
         let Some(index) = index.filter(|index| index.stripes().is_none()) else { return Ok(true) };
-        if !has_ended(window) || self.unindexed.lock().paused.contains_key(&window) {
-            self.unindexed.lock().postponed.insert(window);
+        if !period.has_ended() || self.unindexed.lock().paused.contains_key(&period) {
+            self.unindexed.lock().postponed.insert(period);
             return Ok(true);
         }
         if !is_quiet {
@@ -52,17 +53,11 @@ impl Db {
             let (mut moving, mut batch) = (IngestExternalFileOptions::default(), WriteBatch::default());
             moving.set_move_files(true);
             self.rocks.ingest_external_file_cf_opts(family, &moving, vec![path]).map_err(|it| self.write_failed(it))?;
-            batch.put_cf(family, index_key(window, IndexPage::Stripes), codec::encode(VERSION, &stripes));
-            self.unindexed.lock().paused.insert(window, Instant::now() + pause);
+            batch.put_cf(family, index_key(period, IndexPage::Stripes), codec::encode(VERSION, &stripes));
+            self.unindexed.lock().paused.insert(period, Instant::now() + pause);
             self.write(batch).map(|()| true)
         })
     }
-}
-
-/// Whether the clock of this host has passed the end of a window.
-pub(crate) fn has_ended(window: Window) -> bool {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    now.as_nanos() >= window.end().as_nanos() as u128
 }
 
 fn write_stripes(
@@ -86,7 +81,7 @@ fn write_stripes(
         let numbers = first..stripes.count().min(first + STRIPES_AT_ONCE);
         let encoded = stripes.encode(numbers.clone(), &heads, |at, range| parts[at].as_ref()?.read_once(range));
         for (number, stripe) in numbers.zip(encoded) {
-            file.put(index_key(index.window, IndexPage::Ids(number)), stripe).map_err(|it| view.db.write_failed(it))?;
+            file.put(index_key(index.period, IndexPage::Ids(number)), stripe).map_err(|it| view.db.write_failed(it))?;
         }
         // The file is no longer wanted, and the purge of an erasure may wait for the view.
         if view.db.unindexed.lock().building.is_none() {

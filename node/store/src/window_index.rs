@@ -1,5 +1,5 @@
-//! The window index: says which extents of a window have a stream, and how many entries, so that a query need not read
-//! their headers. This module has its format, and reads it.
+//! The window index: says which extents of a [period](crate::period) have a stream, and how many entries, so that a query need
+//! not read their headers. This module has its format, and reads it.
 //!
 //! It is derived, and covers only sealed segments with a summary. [`Db::outdate_indexes`](crate::db::Db::outdate_indexes)
 //! marks or deletes it in the write that changes one of them. A reader that cannot use it must read the headers instead.
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use logmesh_base::codec;
-use logmesh_base::segment::{ExtentId, SegmentId, Window};
+use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::selection::{Known, Required};
 use logmesh_base::time::TimeRange;
 use logmesh_base::varint::{put_bytes, take_bytes};
@@ -31,15 +31,17 @@ use crate::keys::{Family, IndexPage, cover_key, index_key};
 use crate::known_indexes::IndexPart;
 use crate::label_index::hashes_for;
 use crate::partial::Sliced;
+use crate::period::Period;
 use crate::pieces::JOINED_BYTES_MAX;
 use crate::reads::Latency;
 use crate::stale::{encode_stale, split_stale};
-use crate::tally::{HALF_MINUTE, slot_of, times_of};
+use crate::tally::{slot_of, times_of};
+use crate::ticks::Ticks;
 
-/// The index of one window, for one tenant.
+/// The index of one period, for one tenant.
 pub(crate) struct WindowIndex<'a> {
     view: &'a View<'a>,
-    pub(crate) window: Window,
+    pub(crate) period: Period,
     pub(crate) cover: Arc<Cover>,
     pub(crate) own: Arc<CoveredTenant>,
     /// The number of the tenant, which is beyond all if it has no streams.
@@ -77,7 +79,7 @@ pub(crate) struct CoveredTenant {
     /// `None` if the streams have too many names.
     pub(crate) labels: Option<Vec<CoveredLabel>>,
     /// The union of [`Stream::shared`].
-    pub(crate) shared: Halves,
+    pub(crate) shared: Ticks,
     /// The [marks](logmesh_blocks::add_marks) of its blocks.
     pub(crate) marks: Vec<u32>,
 }
@@ -121,17 +123,14 @@ pub(crate) struct Bins {
 pub(crate) struct Bin {
     /// The index in [`Cover::extents`].
     pub(crate) extent: u32,
-    /// Counted from the first slot of the window.
+    /// Counted from the first slot of the extent's window.
     pub(crate) slot: u8,
     /// The index in [`Bins::levels`]. `None` for entries that could not be counted, whose slot is unknown, too.
     pub(crate) level: Option<u8>,
 }
 
 /// The names of a tenant's labels, with the times of their streams. A name also has its values, unless they are many.
-pub(crate) type Names = BTreeMap<String, (Halves, Option<BTreeMap<String, Halves>>)>;
-
-/// A set of the half minutes of a window, with a bit for each.
-pub(crate) type Halves = u128;
+pub(crate) type Names = BTreeMap<String, (Ticks, Option<BTreeMap<String, Ticks>>)>;
 
 /// A stream of an index.
 #[derive(Clone, Copy)]
@@ -139,43 +138,50 @@ pub(crate) struct Stream<'a> {
     /// The canonical bytes.
     pub(crate) labels: &'a [u8],
     /// The times at which it may have entries.
-    pub(crate) active: Halves,
+    pub(crate) active: Ticks,
     /// The times at which several blocks may have the same entry of it.
-    pub(crate) shared: Halves,
+    pub(crate) shared: Ticks,
 }
 
 impl View<'_> {
-    /// Returns whether a window may have an index. Takes no read.
-    pub(crate) fn may_have_index(&self, window: Window) -> bool {
-        self.foreign().is_none() && self.db.unindexed.lock().present.contains(&window)
+    /// Returns whether a period may have an index. Takes no read.
+    pub(crate) fn may_have_index(&self, period: Period) -> bool {
+        self.foreign().is_none() && self.db.unindexed.lock().present.contains(&period)
     }
 
-    /// Returns the segments for which the index of a window was built, in order.
-    pub(crate) fn index_sources(&self, window: Window) -> Result<Vec<SegmentId>, ReadError> {
-        let value = self.value(Family::Extents, &index_key(window, IndexPage::Sources))?;
+    /// Divides segments, which are in the order of their windows or its reverse, by the index that may have them.
+    pub(crate) fn by_period<'s>(&self, segments: &'s [SegmentId]) -> impl Iterator<Item = (Period, &'s [SegmentId])> {
+        Period::divide(segments, Period::day).flat_map(|(day, same)| {
+            Period::divide(same, if self.may_have_index(day) { Period::day } else { Period::hour })
+        })
+    }
+
+    /// Returns the segments for which the index of a period was built, in order.
+    pub(crate) fn index_sources(&self, period: Period) -> Result<Vec<SegmentId>, ReadError> {
+        let value = self.value(Family::Extents, &index_key(period, IndexPage::Sources))?;
         let ids = value.as_deref().and_then(|value| value.strip_suffix(&[VERSION])).unwrap_or_default();
         Ok(ids.as_chunks().0.iter().map(SegmentId::from_bytes).collect())
     }
 
-    /// Returns the index of a window, if it has a readable one.
-    pub(crate) fn window_index(&self, window: Window, tenant: &str) -> Option<WindowIndex<'_>> {
-        self.may_have_index(window).then_some(())?;
-        let cover = self.index_part(window, IndexPart::Cover, || {
-            let value = self.value(Family::Settings, &cover_key(window)).ok()??;
+    /// Returns the index of a period, if it has a readable one.
+    pub(crate) fn window_index(&self, period: Period, tenant: &str) -> Option<WindowIndex<'_>> {
+        self.may_have_index(period).then_some(())?;
+        let cover = self.index_part(period, IndexPart::Cover, || {
+            let value = self.value(Family::Settings, &cover_key(period)).ok()??;
             Cover::decode(&value).map(|cover| (cover, value.len()))
         })?;
-        let found = self.index_part(window, IndexPart::Tenant(tenant.to_owned()), || cover.tenant(tenant))?;
+        let found = self.index_part(period, IndexPart::Tenant(tenant.to_owned()), || cover.tenant(tenant))?;
         let (at, own) = (found.0, found.1.clone());
-        Some(WindowIndex { view: self, window, cover, tenant: at, owner: at, stream_count: own.stream_count, own })
+        Some(WindowIndex { view: self, period, cover, tenant: at, owner: at, stream_count: own.stream_count, own })
     }
 
     fn index_part<T: Any + Send + Sync>(
         &self,
-        window: Window,
+        period: Period,
         part: IndexPart,
         read: impl FnOnce() -> Option<(T, usize)>,
     ) -> Option<Arc<T>> {
-        self.db.known_indexes.find_or_read(self.moment(), (window, part), read)
+        self.db.known_indexes.find_or_read(self.moment(), (period, part), read)
     }
 }
 
@@ -195,7 +201,7 @@ impl WindowIndex<'_> {
     }
 
     /// Returns the times at which several blocks may have the same entry of the tenant.
-    pub(crate) fn shared(&self) -> Halves {
+    pub(crate) fn shared(&self) -> Ticks {
         self.own.shared
     }
 
@@ -268,18 +274,18 @@ impl WindowIndex<'_> {
     }
 
     /// Visits the counts of the streams with these ascending numbers. `visit` gets the place of a stream in `numbers`, and its
-    /// indexes of bins before `end` with their counts.
+    /// indexes of bins with their counts. `unwanted` are the last bins, so it must end at the number of all.
     pub(crate) fn counts(
         &self,
         numbers: &[u32],
-        end: u32,
+        unwanted: Range<usize>,
         mut visit: impl FnMut(usize, &[(u32, u32)]) -> Option<()>,
     ) -> Option<()> {
         let mut counts = Vec::new();
         self.items(
             |page| IndexPage::Counts(self.owner, page),
             numbers,
-            |at, item| take_counts(item, end, &mut counts).and_then(|()| visit(at, &counts)),
+            |at, item| take_counts(item, &unwanted, &mut counts).and_then(|()| visit(at, &counts)),
         )
     }
 
@@ -321,7 +327,7 @@ impl WindowIndex<'_> {
 
     pub(crate) fn bins(&self) -> Option<Arc<Bins>> {
         let page = IndexPage::Bins(self.tenant);
-        self.view.index_part(self.window, IndexPart::Page(page), || {
+        self.view.index_part(self.period, IndexPart::Page(page), || {
             let (raw, bins) = self.expanded(page).and_then(|raw| Some((raw.len(), decode::<Bins>(&raw)?)))?;
             let bytes = raw + size_of_val(&bins.bins[..]);
             Some((bins, bytes))
@@ -346,15 +352,16 @@ impl WindowIndex<'_> {
         if self.stream_count == 0 { Some(Names::new()) } else { self.decoded(IndexPage::Names(self.tenant)) }
     }
 
-    /// Returns the half minutes that overlap with `range`.
-    pub(crate) fn within(&self, range: &TimeRange) -> Halves {
-        halves(self.window, Times { first: range.start.as_nanos(), last: range.end.as_nanos().saturating_sub(1) })
+    /// Returns the ticks that overlap with `range`.
+    pub(crate) fn within(&self, range: &TimeRange) -> Ticks {
+        self.period.ticks(Times { first: range.start.as_nanos(), last: range.end.as_nanos().saturating_sub(1) })
     }
 
     /// Returns times between which all entries of a bin are.
     pub(crate) fn times_of(&self, bin: &Bin) -> Times {
-        let all = self.cover.extents[bin.extent as usize].times();
-        let (first, last) = times_of(slot_of(self.window.start().as_nanos()) + i64::from(bin.slot)).into_inner();
+        let extent = &self.cover.extents[bin.extent as usize];
+        let (all, start) = (extent.times(), self.cover.segments[extent.segment as usize].window.start());
+        let (first, last) = times_of(slot_of(start.as_nanos()) + i64::from(bin.slot)).into_inner();
         bin.level.map_or(all, |_| Times { first: first.max(all.first), last: last.min(all.last) })
     }
 
@@ -363,7 +370,7 @@ impl WindowIndex<'_> {
     }
 
     fn stored(&self, page: IndexPage) -> Option<DBPinnableSlice<'_>> {
-        self.view.value(Family::Extents, &index_key(self.window, page)).ok()?
+        self.view.value(Family::Extents, &index_key(self.period, page)).ok()?
     }
 
     fn page(&self, page: IndexPage) -> Option<Arc<Vec<u8>>> {
@@ -372,7 +379,7 @@ impl WindowIndex<'_> {
 
     fn page_from(&self, page: IndexPage, expanded: impl FnOnce() -> Option<Vec<u8>>) -> Option<Arc<Vec<u8>>> {
         let read = || expanded().map(|raw| (raw.len(), raw)).map(|(bytes, raw)| (raw, bytes));
-        self.view.index_part(self.window, IndexPart::Page(page), read)
+        self.view.index_part(self.period, IndexPart::Page(page), read)
     }
 
     fn expanded(&self, page: IndexPage) -> Option<Vec<u8>> {
@@ -388,14 +395,19 @@ impl WindowIndex<'_> {
     ) -> Option<Vec<u8>> {
         let count = pages.len().min(JOINED_BYTES_MAX.checked_div(ahead.page_bytes).unwrap_or(1));
         if count > 1 && !ahead.stored.contains_key(&pages.start) && self.view.delays.latency() != Latency::Memory {
-            let [start, end] = [0, count as u32].map(|at| index_key(self.window, page_of(pages.start + at)));
+            let [start, end] = [0, count as u32].map(|at| index_key(self.period, page_of(pages.start + at)));
             let sizes = (ahead.page_bytes, count * ahead.page_bytes);
             ahead.stored =
                 pages.clone().zip(self.view.read_joined(Family::Extents, start..end, count, sizes)).collect();
         }
-        let stored = ahead.stored.remove(&pages.start).or_else(|| Some(self.stored(page_of(pages.start))?.to_vec()))?;
-        ahead.page_bytes = ahead.page_bytes.max(stored.len());
-        expand(&stored)
+        let mut expand_next = |stored: &[u8]| {
+            ahead.page_bytes = ahead.page_bytes.max(stored.len());
+            expand(stored)
+        };
+        match ahead.stored.remove(&pages.start) {
+            Some(stored) => expand_next(&stored),
+            None => expand_next(&self.stored(page_of(pages.start))?),
+        }
     }
 }
 
@@ -408,7 +420,7 @@ struct Ahead {
 }
 
 impl Cover {
-    /// Returns the stored form. It ends with a Bloom filter of these hashes of labels, so that a window without a label
+    /// Returns the stored form. It ends with a Bloom filter of these hashes of labels, so that a period without a label
     /// costs no further read.
     pub(crate) fn encode(&self, tenants: &[(String, CoveredTenant)], labels: &[u32]) -> Vec<u8> {
         let (mut out, mut filter) = (encode_stale(&self.stale), vec![0; (labels.len() + 1).min(FILTER_BYTES_MAX)]);
@@ -483,7 +495,7 @@ impl<'a> Stream<'a> {
     }
 
     fn of(mut item: &'a [u8]) -> Option<Self> {
-        let mut take = || take_array(&mut item).ok().map(|bytes| Halves::from_le_bytes(*bytes));
+        let mut take = || take_array(&mut item).ok().map(|bytes| Ticks::from_le_bytes(*bytes));
         Some(Self { active: take()?, shared: take()?, labels: item })
     }
 }
@@ -499,15 +511,9 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     codec::decode_large(VERSION, bytes).ok()
 }
 
-/// Returns the half minutes of a window that overlap with `times`.
-pub(crate) fn halves(window: Window, times: Times) -> Halves {
-    let half = |time: i64| time.saturating_sub(window.start().as_nanos()).div_euclid(HALF_MINUTE);
-    let (first, last) = (half(times.first).max(0), half(times.last).min(LAST_HALF));
-    if first > last { 0 } else { (2 << last) - (1 << first) }
-}
-
-/// Replaces `counts` with the indexes of bins before `end` and their counts, from an item of [`IndexPage::Counts`].
-pub(crate) fn take_counts(mut item: &[u8], end: u32, counts: &mut Vec<(u32, u32)>) -> Option<()> {
+/// Replaces `counts` with the indexes of bins and their counts, from an item of [`IndexPage::Counts`]. Stops at the first of the
+/// `unwanted` bins. Fails at one beyond them.
+pub(crate) fn take_counts(mut item: &[u8], unwanted: &Range<usize>, counts: &mut Vec<(u32, u32)>) -> Option<()> {
     counts.clear();
     let mut bin = 0_u32;
     while !item.is_empty() {
@@ -517,8 +523,8 @@ pub(crate) fn take_counts(mut item: &[u8], end: u32, counts: &mut Vec<(u32, u32)
             mut rest => (take_u32(&mut rest).ok()?, take_u32(&mut rest).ok()?, rest),
         };
         bin = bin.checked_add(gap)?;
-        if bin >= end {
-            break;
+        if bin as usize >= unwanted.start {
+            return unwanted.contains(&(bin as usize)).then_some(());
         }
         counts.push((bin, count));
     }
@@ -553,6 +559,3 @@ pub(crate) const STRIPED_EXTENTS_MIN: usize = 8;
 pub(crate) const PAGE_ITEMS: u32 = 64;
 /// Maximum size of a decompressed page.
 const PAGE_BYTES_MAX: usize = 64 << 20;
-const LAST_HALF: i64 = Window::LENGTH.as_nanos() as i64 / HALF_MINUTE - 1;
-/// A whole window.
-pub(crate) const ALL_HALVES: Halves = (2 << LAST_HALF) - 1;

@@ -1,4 +1,4 @@
-//! The index of an hour serves all kinds of selectors, and changes no answer.
+//! The index of an hour or a day serves all kinds of selectors, and changes no answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,24 +29,37 @@ const CASES: [Case; 11] = [
 #[test]
 fn counts_lines_and_listings_are_the_same_with_an_index() {
     let _turn = Weight::Light.turn();
+    compare(|_| 2);
+}
+
+#[test]
+fn counts_lines_and_listings_are_the_same_with_the_index_of_a_day() {
+    let _turn = Weight::Light.turn();
+    compare(|pod| 26 + pod % 5 * 6);
+}
+
+/// Gives each pod a line that is some hours old.
+fn compare(hours: fn(u64) -> u64) {
     let mut mesh = Mesh::start(1, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")]);
-    let (node, time) = (&mut mesh.nodes[0], (now_nanos() - 7_200_000_000_000).to_string());
-    let pushed =
-        |pod: u64| json!({ "stream": stream(pod), "values": [[time, blake3::hash(&pod.to_le_bytes()).to_string()]] });
+    let (node, now) = (&mut mesh.nodes[0], now_nanos());
+    let pushed = |pod: u64| {
+        let time = (now - hours(pod) * 3_600_000_000_000).to_string();
+        json!({ "stream": stream(pod), "values": [[time, blake3::hash(&pod.to_le_bytes()).to_string()]] })
+    };
     let body = json!({ "streams": Vec::from_iter((0..PODS).map(pushed)) }).to_string();
     let reply = node.client().post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes());
-    assert_eq!(reply.unwrap().status, 204);
+    assert_eq!(reply.expect("the node answers").status, 204);
     CASES.iter().for_each(|case| check(node, case));
     wait_sealed(&node.client());
     index(node);
     CASES.iter().for_each(|case| check(node, case));
     let filtered = ask(node, "query_range", "{zone=~`.+`} | fields | pod=~`(?i)SHOP-2`");
     assert_eq!(filtered["result"][0]["stream"]["pod"], "ſhop-2");
-    delete(node, "- --since 1d --now --yes", "{canary=`yes`}").unwrap();
+    delete(node, "- --since 3d --now --yes", "{canary=`yes`}").expect("the request is accepted");
     wait_status(node, is_erased);
     index(node);
     check(node, &("{service_name=~`.+`}", |pod| *pod != 5));
-    delete(node, "- --since 1d --yes", "{service_name=`web`}").unwrap();
+    delete(node, "- --since 3d --yes", "{service_name=`web`}").expect("the request is accepted");
     check(node, &("{service_name=~`.+`}", |pod| *pod != 5 && pod % 4 != 3));
 }
 
@@ -55,7 +68,7 @@ fn index(node: &mut Node) {
     node.terminate();
     node.restart();
     let is_indexed = || node.client().metric("logmesh_store_unindexed_hours") == Some(0.0);
-    eventually(LONG_TIMEOUT, "the hour is indexed", || is_indexed().then_some(()));
+    eventually(LONG_TIMEOUT, "all hours are indexed", || is_indexed().then_some(()));
 }
 
 fn stream(pod: u64) -> Stream {
@@ -81,7 +94,7 @@ fn check(node: &Node, (selector, is_selected): &Case) {
         let values = BTreeSet::from_iter(streams.iter().filter_map(|stream| stream.get(name)));
         assert_eq!(list(&format!("label/{name}/values")), json!(values), "{selector} {name}");
     }
-    let count = ask(node, "query", &format!("sum(count_over_time({selector}[6h])) or vector(0)"));
+    let count = ask(node, "query", &format!("sum(count_over_time({selector}[3d])) or vector(0)"));
     assert_eq!(count["result"][0]["value"][1], streams.len().to_string(), "{selector}");
     assert_eq!(
         ask(node, "query_range", selector)["result"].as_array().expect("a list").len(),
@@ -91,7 +104,7 @@ fn check(node: &Node, (selector, is_selected): &Case) {
 }
 
 fn ask(node: &Node, path: &str, query: &str) -> Value {
-    let parameters = [("query", query), ("since", "6h"), ("limit", "1000")];
+    let parameters = [("query", query), ("since", "3d"), ("limit", "1000")];
     let reply =
         node.client().uncached().get_with(&format!("/loki/api/v1/{path}"), &parameters).expect("the node answers");
     assert_eq!(reply.status, 200, "{path} {query}");

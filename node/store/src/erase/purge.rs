@@ -17,8 +17,9 @@ use thiserror::Error;
 use crate::db::Db;
 use crate::directory::DATABASE;
 use crate::error::{ReadError, SealError, WriteError};
-use crate::keys::{Contents, Family, PACK_KEY_BYTES, Pack, cover_key};
+use crate::keys::{Contents, Family, PACK_KEY_BYTES, Pack, cover_key, index_bounds};
 use crate::marks::{Reach, window_of};
+use crate::period::Period;
 use crate::salvage;
 use crate::seal::{Priority, seal};
 
@@ -67,11 +68,18 @@ impl Purge<'_> {
         let bounds = |windows: &RangeInclusive<Window>| {
             (windows.start().0.to_be_bytes().to_vec(), [&windows.end().0.to_be_bytes(), &all_keys().1[..]].concat())
         };
-        for family in [Family::Tail, Family::Extents, Family::SmallBlocks] {
+        for family in [Family::Tail, Family::SmallBlocks] {
             self.compact(family, self.windows.iter().map(bounds).collect())?;
         }
+        // The index of a day has the keys of its first window.
+        let days = self.windows.iter().map(|windows| Period::day(*windows.start()));
+        self.compact(Family::Extents, self.windows.iter().map(bounds).chain(days.map(index_bounds)).collect())?;
         self.compact(Family::Quarantine, vec![all_keys()])?;
-        let covers = self.windows.iter().map(|windows| (cover_key(*windows.start()), cover_key(*windows.end())));
+        let covers = self.windows.iter().map(|windows| {
+            let keys = [*windows.start(), *windows.end()].map(|it| [Period::hour(it), Period::day(it)].map(cover_key));
+            let [[first, first_day], [last, last_day]] = keys;
+            (first.min(first_day), last.max(last_day))
+        });
         self.compact(Family::Settings, covers.chain(includes_settings.then(all_keys)).collect())?;
         self.await_deletion(&logs)
     }

@@ -1,4 +1,4 @@
-//! Compares the blocks of a window that overlap in time, so that its index marks only the times with equal entries. Behind a
+//! Compares the blocks of a period that overlap in time, so that its index marks only the times with equal entries. Behind a
 //! load balancer, all blocks overlap. Times that cannot be compared keep their marks.
 
 use std::hash::BuildHasher;
@@ -13,7 +13,7 @@ use crate::extent::Filed;
 use crate::keys::Place;
 use crate::layout::Layout;
 use crate::pieces::StoredPart;
-use crate::window_index::{Halves, halves};
+use crate::ticks::Ticks;
 
 /// Narrows the shared times of each stream to those at which two blocks have the same time and line.
 pub(super) fn narrow(builder: &mut Builder<'_>) {
@@ -33,7 +33,7 @@ pub(super) fn narrow(builder: &mut Builder<'_>) {
                 let middle = first.midpoint(last);
                 pending.extend([Times { first, last: middle }, Times { first: middle + 1, last }]);
             }
-            Err(Failure::TooMany | Failure::Unread) => uncompared |= halves(builder.window, times),
+            Err(Failure::TooMany | Failure::Unread) => uncompared |= builder.period.ticks(times),
         }
     }
     let streams = builder.tenants.values_mut().flat_map(|tenant| &mut tenant.streams);
@@ -44,7 +44,7 @@ pub(super) fn narrow(builder: &mut Builder<'_>) {
 fn passes(builder: &Builder<'_>, rows_each: u64) -> Vec<Times> {
     let mut ends = Vec::from_iter(builder.cover.extents.iter().map(|extent| extent.last).zip(&builder.rows));
     ends.sort_unstable();
-    let (mut passes, mut first, mut rows) = (Vec::new(), builder.window.start().as_nanos(), 0);
+    let (mut passes, mut first, mut rows) = (Vec::new(), builder.period.times().first, 0);
     for (at, (last, more)) in ends.iter().copied().enumerate() {
         rows += more;
         if first <= last && (rows >= rows_each || at + 1 == ends.len()) {
@@ -98,8 +98,8 @@ enum Failure {
 
 impl Pass<'_> {
     /// Adds the times of equal entries to `equal`, by tenant and stream.
-    fn run(mut self, suspected: Halves, equal: &mut [Vec<Halves>]) -> Result<(), Failure> {
-        let Builder { window, cover, .. } = self.builder;
+    fn run(mut self, suspected: Ticks, equal: &mut [Vec<Ticks>]) -> Result<(), Failure> {
+        let Builder { period, cover, .. } = self.builder;
         for extent in &cover.extents {
             if self.common(extent.first, extent.last) & suspected != 0 {
                 self.add_extent(&self.builder.header(&cover.id(extent)).ok_or(Failure::Unread)?)?;
@@ -118,7 +118,7 @@ impl Pass<'_> {
             let times = self.read(block, |block| block.timestamps())?;
             for Entry { row, .. } in rows {
                 let (at, time) = (block.stream_starts.partition_point(|start| start <= row) - 1, times[*row as usize]);
-                equal[block.tenant][block.streams[at]] |= halves(*window, Times { first: time, last: time });
+                equal[block.tenant][block.streams[at]] |= period.ticks(Times { first: time, last: time });
             }
         }
         Ok(())
@@ -157,10 +157,10 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Returns the half minutes in which these times overlap with those of the pass.
-    fn common(&self, first: i64, last: i64) -> Halves {
+    /// Returns the ticks in which these times overlap with those of the pass.
+    fn common(&self, first: i64, last: i64) -> Ticks {
         let (first, last) = (first.max(self.times.first), last.min(self.times.last));
-        if first > last { 0 } else { halves(self.builder.window, Times { first, last }) }
+        if first > last { 0 } else { self.builder.period.ticks(Times { first, last }) }
     }
 
     fn read<T>(&self, block: &Suspect, read: impl Fn(&Block<'_>) -> Result<T, BlockError>) -> Result<T, Failure> {

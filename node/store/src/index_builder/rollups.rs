@@ -60,7 +60,7 @@ fn sum(streams: &[&Growing]) -> Option<Growing> {
     let (mut sum, mut cells, mut counts) = (Growing::default(), BTreeMap::<u32, (u32, u32)>::new(), Vec::new());
     for stream in streams {
         (sum.active, sum.shared) = (sum.active | stream.active, sum.shared | stream.shared);
-        take_counts(&stream.counts, u32::MAX, &mut counts)?;
+        take_counts(&stream.counts, &(usize::MAX..usize::MAX), &mut counts)?;
         let sizes = &mut &stream.sizes[..];
         for (bin, count) in &counts {
             let cell = cells.entry(*bin).or_default();

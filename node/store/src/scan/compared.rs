@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use logmesh_base::segment::Window;
 
 use crate::catalog::Times;
+use crate::period::Period;
 use crate::scan::plan::{Planner, Source, Unit};
-use crate::window_index::{Halves, halves};
+use crate::ticks::Ticks;
 
 impl Planner<'_> {
     /// Sets [`Unit::is_distinct`]. `units` must have all that the scan reads of their windows.
     pub(super) fn mark_distinct(&self, units: &mut [Unit]) {
-        let (compared, mut open) = (self.compared.read(), BTreeMap::<Window, Halves>::new());
+        let (compared, mut open) = (self.compared.read(), BTreeMap::<Window, Ticks>::new());
         if compared.is_empty() {
             return;
         }
@@ -21,7 +22,7 @@ impl Planner<'_> {
                 Source::Tail(segment, _) => *segment,
                 Source::Rebuilt(id, _) => id.segment,
             };
-            (segment, halves(segment.window, Times { first: unit.first, last: unit.last }))
+            (segment, Period::hour(segment.window).ticks(Times { first: unit.first, last: unit.last }))
         };
         for (segment, own) in units.iter().map(place) {
             *open.entry(segment.window).or_default() |= compared.get(&segment).copied().unwrap_or(own);

@@ -16,10 +16,12 @@ use crate::catalog::{ByStream, Contents, Listed, Times, address};
 use crate::contents::Narrowed;
 use crate::db::View;
 use crate::error::ReadError;
+use crate::period::Period;
 use crate::scan::in_order::{Pace, in_order};
 use crate::scan::outcome::{Findings, ScanOutcome};
-use crate::scan::plan::{bounds_of, ordered};
+use crate::scan::plan::ordered;
 use crate::tail_run::TenantRun;
+use crate::ticks::ALL_TICKS;
 use crate::window_index::WindowIndex;
 
 /// Which streams to list.
@@ -41,7 +43,7 @@ pub(crate) fn streams(
     sink: &mut dyn FnMut(&Labels),
 ) -> ScanOutcome {
     let mut listing = Listing::new(request);
-    let segments = beyond_indexes(view, request, segments, |index, same| listing.add_window(index, same));
+    let segments = beyond_indexes(view, request, segments, |index, same| listing.add_period(index, same));
     let find = |segment: &SegmentId| view.contents(segment, &request.range);
     let mut add = |at: usize, contents: Result<Contents, ReadError>| {
         match contents {
@@ -62,7 +64,7 @@ pub(crate) fn streams(
     listing.findings.finish()
 }
 
-/// Passes the index of each window to `answer`, with the sorted segments of the window. Returns the segments in the time
+/// Passes the index of each period to `answer`, with the sorted segments of the period. Returns the segments in the time
 /// range for which no index has answered.
 pub(super) fn beyond_indexes(
     view: &View<'_>,
@@ -71,14 +73,13 @@ pub(super) fn beyond_indexes(
     mut answer: impl FnMut(&mut WindowIndex<'_>, &[SegmentId]) -> Option<()>,
 ) -> Vec<SegmentId> {
     let (mut rest, mut answered) = (ordered(segments, &request.range, false), Vec::<SegmentId>::new());
-    let windows = rest.chunk_by(|one, other| one.window == other.window);
-    let windows = Vec::from_iter(windows.filter(|same| view.may_have_index(same[0].window)));
-    let open = |same: &&[SegmentId]| view.window_index(same[0].window, request.tenant);
-    _ = in_order(Pace::of_indexes(view), &windows, &open, &mut |at, index| {
+    let periods = Vec::from_iter(view.by_period(&rest).filter(|(period, _)| view.may_have_index(*period)));
+    let open = |(period, _): &(Period, &[SegmentId])| view.window_index(*period, request.tenant);
+    _ = in_order(Pace::of_indexes(view), &periods, &open, &mut |at, index| {
         if let Some(mut index) = index
-            && answer(&mut index, windows[at]).is_some()
+            && answer(&mut index, periods[at].1).is_some()
         {
-            answered.extend(windows[at].iter().filter(|segment| index.cover.has(segment)));
+            answered.extend(periods[at].1.iter().filter(|segment| index.cover.has(segment)));
         }
         ControlFlow::Continue(())
     });
@@ -202,24 +203,27 @@ impl<'a> Listing<'a> {
         }
     }
 
-    /// Adds the streams of those of `segments` that an index covers, with the times of the whole window.
-    fn add_window(&mut self, index: &WindowIndex<'_>, segments: &[SegmentId]) -> Option<()> {
+    /// Adds the streams of those of `segments` that an index covers, with the times of the whole period.
+    fn add_period(&mut self, index: &WindowIndex<'_>, segments: &[SegmentId]) -> Option<()> {
         let (cover, mut numbers) = (&index.cover, index.candidates(self.request.required)?);
         let is_requested = Vec::from_iter(cover.segments.iter().map(|segment| segments.binary_search(segment).is_ok()));
-        if is_requested.contains(&false) && !numbers.is_empty() {
+        let (range, within) = (self.request.range, index.within(&self.request.range));
+        // The ticks of a day are too long for the edges of a range.
+        if (is_requested.contains(&false) || index.period.is_day && within != ALL_TICKS) && !numbers.is_empty() {
             let bins = index.bins()?;
-            let extents = bins.bins.iter().map(|bin| cover.extents[bin.extent as usize]);
-            let is_wanted = Vec::from_iter(extents.map(|extent| is_requested[extent.segment as usize]));
+            let is_wanted = Vec::from_iter(bins.bins.iter().map(|bin| {
+                is_requested[cover.extents[bin.extent as usize].segment as usize]
+                    && index.times_of(bin).overlaps(&range)
+            }));
             let all = std::mem::take(&mut numbers);
-            index.counts(&all, u32::MAX, |at, counts| {
+            index.counts(&all, is_wanted.len()..is_wanted.len(), |at, counts| {
                 numbers.extend(counts.iter().any(|(bin, _)| is_wanted[*bin as usize]).then_some(all[at]));
                 Some(())
             })?;
         }
-        let (within, (first, last)) = (index.within(&self.request.range), bounds_of(index.window));
         index.streams(&numbers, |_, stream| {
             if stream.active & within != 0 {
-                self.add_bytes(stream.labels, Times { first, last });
+                self.add_bytes(stream.labels, index.period.times());
             }
             Some(())
         })

@@ -1,4 +1,4 @@
-//! Uses the index of a window to find the extents that a scan needs, and to count the entries of the others.
+//! Uses the index of a period to find the extents that a scan needs, and to count the entries of the others.
 
 mod counter;
 mod heads;
@@ -17,12 +17,14 @@ use parking_lot::Mutex;
 use self::counter::Counter;
 use crate::catalog::Times;
 use crate::contents::Narrowed;
+use crate::period::Period;
 use crate::scan::outcome::Findings;
-use crate::scan::plan::{Planner, bounds_of};
+use crate::scan::plan::Planner;
 use crate::scan::suspects::meets;
-use crate::window_index::{Bin, Bins, Halves, PAGE_ITEMS, WindowIndex, halves};
+use crate::ticks::Ticks;
+use crate::window_index::{Bin, Bins, PAGE_ITEMS, WindowIndex};
 
-/// The answer of the index of a window.
+/// The answer of the index of a period.
 #[derive(Default)]
 pub(super) struct Narrowing {
     /// The segments in which it has ruled out extents, with those that the scan must still plan.
@@ -32,31 +34,31 @@ pub(super) struct Narrowing {
     /// See [`Planner::times`].
     pub(super) times: Vec<(SegmentId, (i64, i64))>,
     /// See [`Planner::compared`].
-    pub(super) compared: Vec<(SegmentId, Halves)>,
+    pub(super) compared: Vec<(SegmentId, Ticks)>,
     /// The counts of the other extents.
     pub(super) rows: Vec<Rows>,
     pub(super) findings: Findings,
 }
 
-/// Narrows the windows of one scan. Threads can share it.
+/// Narrows the periods of one scan. Threads can share it.
 pub(super) struct Narrower<'a> {
     planner: &'a Planner<'a>,
     /// How the query counts entries, if it needs nothing else of them.
     counting: Option<&'a dyn Counting>,
-    /// Most streams also have entries in the next window. Each thread takes one of these maps.
+    /// Most streams also have entries in the next hour, but too few in the next day. Each thread takes one of these maps.
     known: Mutex<Vec<Known>>,
 }
 
 /// Streams by their canonical labels, and the size of these. `None` if they do not match.
 type Known = (HashMap<Box<[u8]>, Option<Arc<Labels>>, RandomState>, usize);
 
-/// The matching streams of a window.
+/// The matching streams of a period.
 #[derive(Default)]
 struct Matched {
     numbers: Vec<u32>,
     labels: Vec<Arc<Labels>>,
     /// The times at which several blocks may have the same entry of one.
-    shared: Halves,
+    shared: Ticks,
 }
 
 impl<'a> Narrower<'a> {
@@ -68,18 +70,19 @@ impl<'a> Narrower<'a> {
         Self { planner, counting: request.counting.filter(|_| may_count), known: Mutex::default() }
     }
 
-    /// Returns `None` if the window of these sorted segments has no usable index.
-    pub(super) fn narrow(&self, segments: &[SegmentId]) -> Option<Narrowing> {
+    /// Returns `None` if the period of these segments has no usable index.
+    pub(super) fn narrow(&self, period: Period, segments: &[SegmentId]) -> Option<Narrowing> {
         let Planner { view, request, skipper, .. } = self.planner;
-        let (mut index, mut found) =
-            (view.window_index(segments.first()?.window, request.tenant)?, Narrowing::default());
+        let (mut index, mut found) = (view.window_index(period, request.tenant)?, Narrowing::default());
         let cover = &index.cover;
         // Most hours of a month lack a pod. The batches of a partly requested segment must still be compared with the held ones.
         if index.lacks(request.required) && segments.iter().all(|it| cover.has(it) && self.planner.only(it).is_none()) {
             return Some(Narrowing { done: segments.to_vec(), ..found });
         }
+        let mut sorted = segments.to_vec();
+        sorted.sort_unstable();
         let is_requested =
-            Vec::from_iter(cover.segments.iter().map(|it| cover.has(it) && segments.binary_search(it).is_ok()));
+            Vec::from_iter(cover.segments.iter().map(|it| cover.has(it) && sorted.binary_search(it).is_ok()));
         let mut needed = Vec::from_iter(cover.extents.iter().map(|extent| {
             let (first, last) = (extent.first, extent.last);
             is_requested[extent.segment as usize]
@@ -91,7 +94,8 @@ impl<'a> Narrower<'a> {
         let matched = self.by_labels(&mut index, (segments, meeting.as_deref()), &mut needed, &mut found)?;
         let (cover, shared) = (&index.cover, matched.as_ref().map_or(index.shared(), |matched| matched.shared));
         if request.counting.is_some() && needed.contains(&true) {
-            found.compared.extend(cover.segments.iter().filter(|it| cover.has(it)).map(|segment| (*segment, shared)));
+            let covered = cover.segments.iter().filter(|it| cover.has(it));
+            found.compared.extend(covered.map(|segment| (*segment, period.half_minutes(shared, segment.window))));
         }
         let streams = matched.map(|matched| matched.numbers);
         let mut sliced = BTreeMap::new();
@@ -104,7 +108,7 @@ impl<'a> Narrower<'a> {
             }
             sliced.retain(|_, sliced| sliced.are_few());
         }
-        let (start, end) = bounds_of(index.window);
+        let Times { first: start, last: end } = period.times();
         for same in
             cover.extents.chunk_by(|one, other| one.segment == other.segment).filter(|_| request.counting.is_none())
         {
@@ -176,14 +180,16 @@ impl<'a> Narrower<'a> {
         let (within, (mut known, mut bytes)) =
             (index.within(&request.range), self.known.lock().pop().unwrap_or_default());
         index.streams(candidates, |number, stream| {
-            let labels = match known.get(stream.labels) {
-                _ if stream.active & within == 0 => None,
-                Some(labels) => labels.clone(),
-                None => {
-                    let labels = Some(Labels::from_bytes(stream.labels).ok()?).filter(request.matches).map(Arc::new);
-                    bytes += stream.labels.len();
-                    known.entry(stream.labels.into()).or_insert(labels).clone()
-                }
+            let decode = || Some(Some(Labels::from_bytes(stream.labels).ok()?).filter(request.matches).map(Arc::new));
+            let labels = if stream.active & within == 0 {
+                None
+            } else if index.period.is_day {
+                decode()?
+            } else if let Some(labels) = known.get(stream.labels) {
+                labels.clone()
+            } else {
+                bytes += stream.labels.len();
+                known.entry(stream.labels.into()).or_insert(decode()?).clone()
             };
             if let Some(labels) = labels {
                 matched.numbers.push(number);
@@ -212,8 +218,8 @@ impl<'a> Narrower<'a> {
         // A member of a mesh needs only the segments of some origins, which are neighbours.
         let is_needed = |bin: &Bin| needed[bin.extent as usize];
         let start = bins.bins.iter().position(is_needed).filter(|_| !needs_sizes).unwrap_or(0) as u32;
-        let end = bins.bins.iter().rposition(is_needed).map_or(0, |last| last as u32 + 1);
-        index.counts(&matched.numbers, end, |at, counts| {
+        let end = bins.bins.iter().rposition(is_needed).map_or(0, |last| last + 1);
+        index.counts(&matched.numbers, end..bins.bins.len(), |at, counts| {
             let counts = &counts[counts.partition_point(|(bin, _)| *bin < start)..];
             let own = counts.iter().map(|(bin, _)| *bin as usize);
             match self.planner.request.suspects.map(|suspects| suspects.of(&matched.labels[at])) {
@@ -266,11 +272,11 @@ impl<'a> Narrower<'a> {
         let others =
             segments.iter().filter(|segment| !index.cover.has(segment)).flat_map(|segment| planner.units_of(segment));
         let shared =
-            others.fold(matched.shared, |all, it| all | halves(index.window, Times { first: it.first, last: it.last }));
+            others.fold(matched.shared, |all, it| all | index.period.ticks(Times { first: it.first, last: it.last }));
         let extents = index.cover.extents.iter().zip(needed).map(|(extent, is_needed)| {
             let (id, [first, last]) = (index.cover.id(extent), [extent.first, extent.last].map(Timestamp::from_nanos));
             *is_needed
-                && halves(index.window, extent.times()) & shared == 0
+                && index.period.ticks(extent.times()) & shared == 0
                 && self.is_whole(&id)
                 && !planner.may_hide(&id.segment, first, last)
         });
@@ -278,7 +284,7 @@ impl<'a> Narrower<'a> {
     }
 }
 
-/// Whether the labels and counts of these streams would cost more reads than they save. The only extent of a window has all its
+/// Whether the labels and counts of these streams would cost more reads than they save. The only extent of a period has all its
 /// streams, and neighbours share a slice.
 fn are_slices_enough(index: &WindowIndex<'_>, candidates: &[u32]) -> bool {
     let span = candidates.last().zip(candidates.first()).map_or(0, |(last, first)| (last - first) as usize);
@@ -289,7 +295,7 @@ fn are_slices_enough(index: &WindowIndex<'_>, candidates: &[u32]) -> bool {
 const FEW_PARTS: usize = 8;
 /// Maximum labels of a condition that are looked up. Any stream may have the others.
 const LABELS_MAX: usize = 64;
-/// Maximum size of the labels that a thread remembers from one window to the next.
+/// Maximum size of the labels that a thread remembers from one hour to the next.
 const KNOWN_BYTES_MAX: usize = 2 << 20;
 /// Maximum streams that are counted one by one although they have rollups. A coordinator saves a scan if it knows them.
 const FEW_STREAMS_MAX: usize = 128;

@@ -15,6 +15,7 @@ use crate::contents::Narrowed;
 use crate::db::View;
 use crate::error::ReadError;
 use crate::footprints::{Footprint, Precision, Summary};
+use crate::period::Period;
 use crate::scan::in_order::{Pace, in_order};
 use crate::scan::list::StreamRequest;
 use crate::scan::outcome::{Findings, ScanOutcome};
@@ -62,8 +63,9 @@ pub(crate) fn news(view: &View<'_>, request: NewsRequest<'_>) -> News {
     }
     let (range, mut collector) = (request.streams.range, Collector::new(view, request));
     let segments = ordered(request.segments, &range, false);
-    let windows = segments.chunk_by(|one, other| one.window == other.window).take_while(|_| !(request.is_cancelled)());
-    let narrowed = BTreeMap::from_iter(windows.filter_map(|same| collector.add_window(same)).flatten());
+    let periods = view.by_period(&segments).take_while(|_| !(request.is_cancelled)());
+    let narrowed =
+        BTreeMap::from_iter(periods.filter_map(|(period, same)| collector.add_period(period, same)).flatten());
     let find = |segment: &SegmentId| match narrowed.get(segment) {
         Some(narrowed) => view.narrowed_contents(narrowed, &range),
         None => view.contents(segment, &range),
@@ -123,12 +125,12 @@ impl<'a> Collector<'a> {
         Self { view, request, times, unknown_times, batches, streams, by_bytes, by_address, footprint_count, findings }
     }
 
-    /// Adds the footprints that the index of a window has, unless they must be precise. Returns the segments of which only some
+    /// Adds the footprints that the index of a period has, unless they must be precise. Returns the segments of which only some
     /// headers are needed then.
-    fn add_window(&mut self, segments: &[SegmentId]) -> Option<Vec<(SegmentId, Narrowed)>> {
+    fn add_period(&mut self, period: Period, segments: &[SegmentId]) -> Option<Vec<(SegmentId, Narrowed)>> {
         let NewsRequest { streams: StreamRequest { tenant, range, required }, only, known, precision, .. } =
             self.request;
-        let index = self.view.window_index(segments[0].window, tenant)?;
+        let index = self.view.window_index(period, tenant)?;
         // Whether each extent is known, or `None` if it needs no footprints.
         let extents = Vec::from_iter(index.cover.extents.iter().map(|extent| {
             let id = index.cover.id(extent);
@@ -142,14 +144,17 @@ impl<'a> Collector<'a> {
         }));
         let (mut needed, mut selected) = (vec![false; extents.len()], (Vec::new(), Vec::new()));
         if extents.iter().any(Option::is_some) {
+            let within = index.within(&range);
             index.streams(&index.candidates(required)?, |number, stream| {
-                selected.extend(self.stream(stream.labels).map(|at| (number, at)));
+                if stream.active & within != 0 {
+                    selected.extend(self.stream(stream.labels).map(|at| (number, at)));
+                }
                 Some(())
             })?;
         }
         let bins = if selected.0.is_empty() { Arc::default() } else { index.bins()? };
         let bins = Vec::from_iter(bins.bins.iter().map(|bin| (bin.extent as usize, index.times_of(bin))));
-        index.counts(&selected.0, u32::MAX, |at, counts| {
+        index.counts(&selected.0, bins.len()..bins.len(), |at, counts| {
             for (extent, Times { first, last }) in counts.iter().map(|(bin, _)| bins[*bin as usize]) {
                 match extents[extent] {
                     Some(is_known) if precision == Precision::Streams => {

@@ -23,7 +23,7 @@ use crate::scan::in_order::{Pace, in_order};
 use crate::scan::outcome::Findings;
 use crate::scan::skip::{Skipper, Verdict};
 use crate::scan::{ScanCaches, ScanRequest};
-use crate::window_index::Halves;
+use crate::ticks::Ticks;
 
 /// Finds the units of a scan. Threads can share it.
 pub(crate) struct Planner<'a> {
@@ -38,8 +38,8 @@ pub(crate) struct Planner<'a> {
     /// The first and last times of the next segments, as far as indexes have them. Empty for a scan that counts entries, which
     /// must compare a whole window. Other scans can end a round before these segments.
     pub(crate) times: RwLock<BTreeMap<SegmentId, (i64, i64)>>,
-    /// The next segments that indexes have compared with each other, with the times at which they may have equal entries.
-    pub(crate) compared: RwLock<BTreeMap<SegmentId, Halves>>,
+    /// The next segments that indexes have compared with each other, with the half minutes in which they may have equal entries.
+    pub(crate) compared: RwLock<BTreeMap<SegmentId, Ticks>>,
     /// Most streams of an extent are also in the next one. Each thread takes one of these maps.
     known: Mutex<Vec<Known>>,
     /// The plans that no round has taken yet. Threads are some segments ahead when a round ends.

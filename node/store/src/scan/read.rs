@@ -91,8 +91,8 @@ impl<'a> Reader<'a> {
     ) -> Result<Option<Read>, ReadError> {
         let header = &chosen.listed.filed.header;
         let entry = &header.blocks[at];
-        let is_needed = self.request.needed_times();
-        let has_needed = |stream: usize| is_needed(entry.span(stream).first) || is_needed(entry.span(stream).last);
+        let (has_bound, is_needed) = ((self.request.bound)().is_some(), self.request.needed_times());
+        let has_needed = |at: usize| !has_bound || is_needed(entry.span(at).first) || is_needed(entry.span(at).last);
         let matching = chosen.matching(entry).enumerate().map(|(stream, labels)| labels.filter(|_| has_needed(stream)));
         let matching = &Vec::from_iter(matching);
         let search = Search { request: self.request, filter: self.filter, entry, matching, shared, hidden: None };

@@ -2,6 +2,7 @@
 
 use logmesh_base::batch::{BatchFrame, Notes};
 use logmesh_base::id::{BatchId, DeletionId};
+use logmesh_base::segment::SegmentId;
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::Timestamp;
 use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
@@ -127,11 +128,15 @@ fn filled() -> World {
 
 /// Erases the lines that contain `word`, and returns the damaged batches.
 pub(super) fn erase(world: &World, word: &str) -> SeqSet {
+    erase_in(world, &segment(0), word)
+}
+
+pub(super) fn erase_in(world: &World, segment: &SegmentId, word: &str) -> SeqSet {
     let covers = |line: &[u8]| str::from_utf8(line).unwrap().contains(word).then(|| id_of(word));
     let ids = &[id_of(word)];
     let erasure =
         Erasure { ids, may_cover: &|_, _| true, covers: &|_, _, record| covers(record.line), blanks: &|_, _| None };
-    world.store.erase(&segment(0), &SeqSet::from_range(0..100), &erasure).unwrap().damaged
+    world.store.erase(segment, &SeqSet::from_range(0..100), &erasure).unwrap().damaged
 }
 
 pub(super) fn id_of(word: &str) -> DeletionId {

@@ -14,15 +14,16 @@ use super::coalescing::settle;
 use super::erasure::erase;
 use super::foreign::rows;
 use super::window_index::id_of;
-use super::world::{ALWAYS, BatchRows, World, segment};
+use super::world::{ALWAYS, BatchRows, World, hour, segment};
 use crate::keys::{Family, IndexPage, index_bounds, index_key};
 use crate::object::{Builder, Object};
+use crate::period::Period;
 use crate::{DiskFormat, Foreign, Located, ObjectReader, ScanRequest, Settings, Store};
 
 #[test]
 fn the_stripes_of_a_window_stand_for_the_indexes_of_its_extents() {
     let world = filled(segment(0)).reopen().0;
-    assert!(stripe_count(&world, segment(0).window) > 8);
+    assert!(stripe_count(&world, hour()) > 8);
     let db = world.store.db();
     for filed in world.store.extents(&segment(0)).unwrap().iter().map(|extent| db.view().extent(&extent.id).unwrap()) {
         let first = filed.place.key((filed.header.blocks.len() + 1) * filed.header.layout().pieces_max);
@@ -35,7 +36,7 @@ fn the_stripes_of_a_window_stand_for_the_indexes_of_its_extents() {
 
 #[test]
 fn stripes_can_be_lost_or_damaged_and_end_with_an_erasure() {
-    let (world, window) = (filled(segment(0)), segment(0).window);
+    let (world, window) = (filled(segment(0)), hour());
     let (db, family) = (world.store.db(), world.store.db().family(Family::Extents));
     for (number, key) in (0..stripe_count(&world, window)).map(|it| (it, index_key(window, IndexPage::Ids(it)))) {
         let mut stripe = db.rocks.get_cf(family, &key).unwrap().unwrap();
@@ -52,11 +53,11 @@ fn stripes_can_be_lost_or_damaged_and_end_with_an_erasure() {
 
 #[test]
 fn stripes_wait_for_the_end_of_their_window() {
-    let window = Window(2_000_000);
-    let world = filled(SegmentId { window, ..segment(0) });
+    let window = Period::hour(Window(2_000_000));
+    let world = filled(SegmentId { window: window.first, ..segment(0) });
     assert_eq!((world.store.index(Duration::ZERO), stripe_count(&world, window)), (Ok(false), 0));
     let mut unindexed = world.store.db().unindexed.lock();
-    assert_eq!([false, true].map(|has_ended| unindexed.due(|_| has_ended).len()), [0, 1]);
+    assert_eq!([false, true].map(|has_ended| unindexed.due(|it| has_ended && !it.is_day).len()), [0, 1]);
 }
 
 #[test]
@@ -135,7 +136,7 @@ fn search(store: &Store, number: u32) -> (usize, u64) {
     (found.iter().filter(|line| line.contains(&id)).count(), outcome.blocks_read)
 }
 
-fn stripe_count(world: &World, window: Window) -> u32 {
+fn stripe_count(world: &World, window: Period) -> u32 {
     world.store.db().view().window_index(window, "default").unwrap().stripes().map_or(0, |stripes| stripes.count())
 }
 

@@ -7,7 +7,7 @@ use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::ExtentId;
 use logmesh_base::time::{TimeRange, Timestamp};
 
-use super::world::{ALWAYS, BatchRows, RowOf, World, at, segment, texts};
+use super::world::{ALWAYS, BatchRows, RowOf, World, at, hour, segment, texts};
 use crate::keys::{Family, extent_key};
 use crate::{ScanRequest, Settings};
 
@@ -54,7 +54,7 @@ fn a_field_is_found_among_more_than_an_index_lists() {
     let object = |stream: u8| Vec::from_iter((0..20).map(|key| format!(r#""k{stream}x{key}":1"#))).join(",");
     let world = stored(DiskFormat::Seven, &|stream| (Vec::new(), format!("{{{}}}", object(stream))));
     let view = world.store.db().view();
-    assert!(view.window_index(segment(0).window, "default").unwrap().own.marks.len() <= 1_024);
+    assert!(view.window_index(hour(), "default").unwrap().own.marks.len() <= 1_024);
     for name in ["k0x0", "k50x7", "k99x19"] {
         assert!(scan(&world, &field(FieldSource::Json, name)).0.iter().any(|line| line.contains(name)), "{name}");
     }

@@ -8,7 +8,7 @@ use logmesh_base::record::Labels;
 use logmesh_base::selection::Required;
 use logmesh_base::time::Timestamp;
 
-use super::world::{ALWAYS, BatchRows, World, at, labels, segment};
+use super::world::{ALWAYS, BatchRows, World, at, hour, labels, segment};
 use crate::{Reads, ScanRequest, Settings};
 
 #[test]
@@ -43,17 +43,25 @@ fn each_header_is_read_once_although_threads_plan_beyond_a_round() {
 }
 
 #[test]
+fn a_count_in_a_bin_that_the_index_lacks_fails() {
+    let mut counts = Vec::new();
+    let [skipped, impossible] =
+        [2..6, 2..5].map(|unwanted| crate::window_index::take_counts(&[1, 7, 4, 9], &unwanted, &mut counts));
+    assert_eq!((skipped, impossible, counts), (Some(()), None, vec![(1, 7)]));
+}
+
+#[test]
 fn a_slow_disk_gives_neighbouring_pages_of_a_list_together() {
     let world = filled(30, Settings { index_cache_bytes: 0, ..settings() });
     let [(single, many), (joined, few)] = [0, 1_000].map(|slow_reads| {
         let view = world.store.db().view();
         (0..slow_reads).for_each(|_| view.delays.note(Duration::from_millis(2), 0));
-        let (index, mut found) = (view.window_index(segment(0).window, "default").unwrap(), Vec::new());
+        let (index, mut found) = (view.window_index(hour(), "default").unwrap(), Vec::new());
         let add = |at, counts: &[(u32, u32)]| {
             found.push((at, counts.to_vec()));
             Some(())
         };
-        let (read, reads) = Reads::of(|| index.counts(&Vec::from_iter(0..256), u32::MAX, add));
+        let (read, reads) = Reads::of(|| index.counts(&Vec::from_iter(0..256), usize::MAX..usize::MAX, add));
         (read.map(|()| found).unwrap(), reads.count)
     });
     assert!(single == joined && single.len() == 256 && few < many, "{few} of {many} reads");

@@ -7,37 +7,40 @@ use std::time::Duration;
 use logmesh_base::condition::Condition;
 use logmesh_base::format::DiskFormat;
 use logmesh_base::record::{DETECTED_LEVEL, Labels};
-use logmesh_base::rows::{Counting, LineText};
 use logmesh_base::segment::{Class, ExtentId, SegmentId};
 use logmesh_base::selection::{Known, Required};
 use logmesh_base::seq_set::SeqSet;
-use logmesh_base::time::{TimeRange, Timestamp};
-use parking_lot::Mutex;
 use proptest::collection::vec;
-use proptest::prelude::{ProptestConfig, Strategy, any, prop_oneof, proptest};
+use proptest::prelude::{ProptestConfig, Strategy, proptest};
 
 use super::coalescing::settle;
 use super::counts::Ending;
-use super::erasure::erase;
-use super::world::{ALWAYS, BatchRows, RowOf, World, at, segment, texts};
+use super::erasure::{erase, erase_in};
+use super::questions::{ALL, KINDS, Question, compare, number, question};
+use super::world::{ALWAYS, BatchRows, RowOf, World, at, hour, segment, texts};
 use crate::db::View;
 use crate::directory::{DAMAGED, mark};
 use crate::keys::{Family, IndexPage, cover_key, extent_key, index_bounds, index_key};
 use crate::pieces::StoredPart;
 use crate::window_index::ROLLUPS;
-use crate::{Hiding, NewsRequest, Precision, Reads, ScanRequest, Settings, StreamRequest, TextRequest};
+use crate::{Reads, ScanRequest, Settings, StreamRequest, TextRequest};
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn answers_are_the_same_without_the_index(steps in vec((0..12, 0..4_u32, batch(), vec(question(), 6)), 4..14)) {
+    fn answers_are_the_same_without_the_index(
+        hours in proptest::sample::select(vec![[0; 4], [1, 1, 2, 23], [0, 5, 23, 24]]),
+        steps in vec((0..12, 0..4_u32, batch(), vec(question(), 6)), 4..14),
+    ) {
         let (world, mut next, mut last) = (world(), [0; 4], BatchRows::plain(0, 0, 1));
         for (step, part, batch, questions) in steps {
-            let (id, seq) = (segment(part), next[part as usize]);
+            let (id, seq) = (Question { hours, ..ALL }.segment(part), next[part as usize]);
             // A client sends its last batch again.
             last = if step % 3 == 0 { last } else { batch };
-            world.append(&id, seq, &[last.clone()]);
+            let mut shifted = last.clone();
+            shifted.chunks.iter_mut().flatten().for_each(|row| row.1 += id.window.start().as_nanos() - at(0));
+            world.append(&id, seq, &[shifted]);
             next[part as usize] += 1;
             match step {
                 0 => {}
@@ -46,10 +49,10 @@ proptest! {
                 _ => drop(world.store.seal(&id, seq..seq + 1).unwrap()),
             }
             if step == 4 {
-                erase(&world, "b");
+                erase_in(&world, &Question { hours, ..ALL }.segment(0), "b");
             }
             for questions in questions.chunks(3) {
-                questions.iter().for_each(|question| compare(&world, question));
+                questions.iter().for_each(|question| compare(&world, &question.within(hours)));
                 if step % 2 == 0 { index(&world) } else { drop(settle(&world)) }
             }
         }
@@ -135,7 +138,7 @@ fn an_index_that_lacks_a_stream_hides_neither_its_new_lines_nor_missing_batches(
 fn postings_find_several_values_in_any_case_and_beginnings() {
     let (world, _) = filled(world());
     let view = world.store.db().view();
-    let index = view.window_index(segment(0).window, "default").unwrap();
+    let index = view.window_index(hour(), "default").unwrap();
     for (texts, is_prefix, count) in
         [(&["APP-7", "app-8", "x"][..], false, 2), (&["App-12"], true, 11), (&["ap"], true, 200)]
     {
@@ -171,7 +174,7 @@ fn interleaved_pushes_are_counted_and_weighed_from_the_rollups() {
         store(&world, part, (0..400).map(row));
     }
     index(&world);
-    let (db, window) = (world.store.db(), segment(0).window);
+    let (db, window) = (world.store.db(), hour());
     let family = db.family(Family::Extents);
     db.rocks.delete_range_cf(family, Vec::new(), index_bounds(window).0).unwrap();
     db.rocks.delete_cf(family, index_key(window, IndexPage::Counts(0, 0))).unwrap();
@@ -214,7 +217,7 @@ fn the_lines_of_a_small_block_on_a_slow_disk_take_one_further_read() {
 #[test]
 fn a_scan_keeps_the_index_of_its_snapshot_while_others_use_the_next() {
     let (world, _) = filled(world());
-    let (db, window) = (world.store.db(), segment(0).window);
+    let (db, window) = (world.store.db(), hour());
     let streams = |view: &View<'_>| view.window_index(window, "default").unwrap().candidates(&[]).unwrap().len();
     let before = db.view();
     assert_eq!(streams(&before), 200);
@@ -231,7 +234,7 @@ fn an_index_serves_the_other_segments_while_one_grows_or_moves() {
         DiskFormat::Seven,
     ));
     let check = |expected: [bool; 4]| {
-        let cover = world.store.db().view().window_index(segment(0).window, "default").unwrap().cover;
+        let cover = world.store.db().view().window_index(hour(), "default").unwrap().cover;
         assert_eq!([0, 1, 2, 3].map(|part| cover.has(&segment(part))), expected);
         KINDS.iter().for_each(|question| compare(&world, question));
     };
@@ -268,9 +271,9 @@ fn an_index_ends_with_a_removal_of_records_and_with_a_salvage() {
 #[test]
 fn an_index_is_not_written_if_a_segment_changes_while_it_is_built() {
     let (world, _) = filled(world());
-    let (db, window) = (world.store.db(), segment(0).window);
+    let (db, window) = (world.store.db(), hour());
     db.unindexed.lock().building = Some(ALL.segments());
-    let pages = crate::index_builder::build(&db.view(), window, &db.view().sealed_in(window).unwrap()).unwrap();
+    let pages = crate::index_builder::build(&db.view(), window, &db.view().sealed_in(window.first).unwrap()).unwrap();
     world.drop_segment(&segment(1));
     assert_eq!((db.write_index(window, pages), has_index(&world)), (Ok(false), false));
 }
@@ -295,14 +298,14 @@ fn a_window_waits_for_its_index_while_a_header_cannot_be_read() {
 fn answers_are_right_without_any_one_page_and_beyond_the_memory_of_an_index() {
     use IndexPage::{Bins, Counts, Postings, Sizes, Slices, Streams};
     let pages = [Slices(0), Bins(0), Counts(0, 1), Streams(0, 1), Postings(0, 0), Postings(0, 1), Sizes(ROLLUPS, 0)];
-    let keys = pages.map(|page| (Family::Extents, index_key(segment(0).window, page)));
-    for (family, key) in keys.into_iter().chain([(Family::Settings, cover_key(segment(0).window))]) {
+    let keys = pages.map(|page| (Family::Extents, index_key(hour(), page)));
+    for (family, key) in keys.into_iter().chain([(Family::Settings, cover_key(hour()))]) {
         let (world, _) = filled(world());
         world.store.db().rocks.delete_cf(world.store.db().family(family), key).unwrap();
         KINDS.iter().for_each(|question| compare(&world, question));
     }
     let (world, _) = filled(with(Settings { index_bytes_max: 30_000, ..world().settings }, DiskFormat::Seven));
-    let covered = world.store.db().view().window_index(segment(0).window, "default").unwrap().cover.segments.len();
+    let covered = world.store.db().view().window_index(hour(), "default").unwrap().cover.segments.len();
     assert!((1..4).contains(&covered), "{covered}");
     compare(&world, &ALL);
 }
@@ -314,188 +317,9 @@ fn an_index_waits_for_format_seven_and_then_covers_older_extents() {
         assert!(!has_index(&world));
         world.store.raise_format(DiskFormat::Seven).unwrap();
         index(&world);
-        assert!(world.store.db().view().window_index(segment(0).window, "default").is_some());
+        assert!(world.store.db().view().window_index(hour(), "default").is_some());
         KINDS.iter().for_each(|question| compare(&world, question));
     }
-}
-
-#[derive(Clone, Debug)]
-struct Question {
-    stream: Option<u8>,
-    seconds: (i64, i64),
-    step: i64,
-    by_level: bool,
-    by_app: bool,
-    /// Whether to add the sizes of the lines to their number.
-    with_bytes: bool,
-    is_hiding: bool,
-    /// The part of a segment that is left out, and of one that is read from its second batch on.
-    without: (u32, u32),
-}
-
-const ALL: Question = Question {
-    stream: None,
-    seconds: (0, 3_600),
-    step: 7_200,
-    by_level: false,
-    by_app: true,
-    with_bytes: false,
-    is_hiding: false,
-    without: (9, 9),
-};
-const KINDS: [Question; 3] =
-    [ALL, Question { stream: Some(7), ..ALL }, Question { by_app: false, with_bytes: true, ..ALL }];
-
-impl Counting for Question {
-    fn alike_until(&self, time: Timestamp) -> Option<Timestamp> {
-        let step = self.step as u64 * 1_000_000_000;
-        Some(Timestamp::from_nanos((time.as_nanos() as u64).next_multiple_of(step) as i64))
-    }
-
-    fn is_settled(&self, _labels: &Labels) -> bool {
-        !self.by_level
-    }
-
-    fn reads_metadata(&self, metadata: &[u8]) -> bool {
-        self.by_level && !metadata.is_empty()
-    }
-
-    fn needs_lengths(&self) -> bool {
-        self.with_bytes
-    }
-}
-
-impl Question {
-    fn segments(&self) -> Vec<SegmentId> {
-        (0..4).filter(|part| *part != self.without.0).map(segment).collect()
-    }
-
-    fn ask<T>(&self, ask: impl FnOnce(ScanRequest<'_>) -> T) -> T {
-        let [start, end] = [self.seconds.0, self.seconds.1].map(|second| Timestamp::from_nanos(at(second)));
-        let app = self.stream.map(|stream| format!("app-{stream}"));
-        ask(ScanRequest {
-            matches: &|labels| app.is_none() || labels.value("app") == app.as_deref(),
-            required: &Vec::from_iter(app.iter().flat_map(|app| {
-                [
-                    Required::one_of("zone", ["a"]),
-                    Required { is_prefix: self.with_bytes, ..Required::one_of("app", [app, "App-11"]) },
-                ]
-            })),
-            needs_label: &|name| name == "zone" || self.by_app || app.is_some(),
-            only: Some(&[(segment(self.without.1), SeqSet::from_range(1..99))].into()),
-            hiding: self.is_hiding.then_some(&Ending(b'a') as &dyn Hiding),
-            ..ScanRequest::new("default", TimeRange { start, end }, &self.segments())
-        })
-    }
-
-    fn counts(&self, world: &World) -> BTreeMap<String, u64> {
-        let counts = Mutex::new(BTreeMap::new());
-        let add = |rows: logmesh_base::rows::Rows| {
-            for (stream, row) in rows.streams.iter().flat_map(|it| it.rows.clone().map(move |row| (it, row))) {
-                let level = self.by_level.then(|| rows.metadata_of(row));
-                let name = Vec::from_iter(stream.labels.iter().filter(|(name, _)| self.by_app || *name == "zone"));
-                let key = format!("{name:?} {:?} {level:?}", self.alike_until(rows.timestamps[row]));
-                *counts.lock().entry(key).or_default() +=
-                    rows.count_of(row) + u64::from(self.with_bytes) * rows.line_len(row) as u64;
-            }
-            ControlFlow::Continue(())
-        };
-        self.ask(|all| {
-            world
-                .store
-                .scan_unordered(&ScanRequest { lines: LineText::Lengths, counting: Some(self), ..all }, &add)
-                .unwrap()
-        });
-        counts.into_inner()
-    }
-
-    /// Returns the lines, and the batches that the scan has missed.
-    fn lines(&self, world: &World) -> Vec<String> {
-        let (pieces, outcome) = self.ask(|request| world.scan(&ScanRequest { newest_first: self.by_level, ..request }));
-        for (at, piece) in pieces.iter().enumerate() {
-            let mut later = pieces[at + 1..].iter().flat_map(|later| &later.rows.timestamps);
-            assert!(
-                later.all(|time| if self.by_level { *time <= piece.rest } else { *time >= piece.rest }),
-                "{self:?}"
-            );
-        }
-        let mut lines =
-            Vec::from_iter(pieces.iter().flat_map(texts).chain(outcome.damaged.iter().map(|it| format!("{it:?}"))));
-        lines.sort();
-        lines
-    }
-
-    /// Checks that each entry of a batch that is not known has a footprint.
-    fn check_footprints(&self, world: &World) {
-        self.ask(|request @ ScanRequest { tenant, range, required, segments, only, .. }| {
-            let news = world.store.news(NewsRequest {
-                streams: StreamRequest { tenant, range, required },
-                select: &number,
-                segments,
-                only: only.unwrap(),
-                known: &[(segments[0], SeqSet::from_range(0..99))].into(),
-                known_range: ALWAYS,
-                precision: if self.by_level { Precision::Pushes } else { Precision::Streams },
-                footprints_max: 1_000,
-                is_cancelled: &|| false,
-            });
-            for rows in world.scan(&ScanRequest { segments: &segments[1..], ..request }).0.iter().map(|it| &it.rows) {
-                for (stream, row) in rows.streams.iter().flat_map(|it| it.rows.clone().map(move |row| (it, row))) {
-                    let mut own =
-                        news.footprints.iter().flatten().filter(|it| Some(it.stream) == number(&stream.labels));
-                    assert!(own.any(|it| (it.first..=it.last).contains(&rows.timestamps[row].as_nanos())), "{self:?}");
-                }
-            }
-        });
-    }
-
-    fn streams(&self, world: &World) -> BTreeSet<String> {
-        self.ask(|ScanRequest { tenant, range, required, segments, matches, .. }| {
-            let (request, mut apps) = (StreamRequest { tenant, range, required }, BTreeSet::new());
-            let mut rest = segments.to_vec();
-            if required.is_empty() && self.by_level && segments == ALL.segments() {
-                let request =
-                    TextRequest { streams: request, name: Some("app"), decide: &|_| Some(true), hiding: None };
-                rest = world.store.label_texts(request, segments, &mut |app| _ = apps.insert(app.to_owned()));
-            }
-            let add =
-                &mut |labels: &Labels| apps.extend(labels.value("app").filter(|_| matches(labels)).map(str::to_owned));
-            world.store.streams(request, &rest, add);
-            apps
-        })
-    }
-}
-
-fn compare(world: &World, question: &Question) {
-    question.check_footprints(world);
-    // A listing can have streams that are only near its range.
-    let whole = Question { seconds: ALL.seconds, ..question.clone() };
-    let answer = || (question.counts(world), question.lines(world), whole.streams(world));
-    let (with, listed) = (answer(), question.streams(world));
-    let present = std::mem::take(&mut world.store.db().unindexed.lock().present);
-    assert_eq!(with, answer(), "{question:?}");
-    assert!(
-        with.0.keys().all(|key| !question.by_app || listed.iter().any(|app| key.contains(app))),
-        "{question:?}: {listed:?}"
-    );
-    world.store.db().unindexed.lock().present = present;
-}
-
-fn question() -> impl Strategy<Value = Question> {
-    let seconds = prop_oneof![(0..1_i64, 3_600..3_601_i64), (0..300_i64, 300..700_i64)];
-    let step = proptest::sample::select(vec![30, 45, 120, 7_200]);
-    (0..24_u8, seconds, step, any::<[bool; 3]>(), 0..6, (0..12_u32, 0..12_u32)).prop_map(
-        |(stream, seconds, step, [by_level, by_app, with_bytes], hiding, without)| Question {
-            stream: (stream < 12).then_some(stream),
-            seconds,
-            step,
-            by_level,
-            by_app,
-            with_bytes,
-            is_hiding: hiding == 0,
-            without,
-        },
-    )
 }
 
 fn batch() -> impl Strategy<Value = BatchRows> {
@@ -514,14 +338,14 @@ fn batch() -> impl Strategy<Value = BatchRows> {
     })
 }
 
-fn world() -> World {
+pub(super) fn world() -> World {
     with(
         Settings { disk_reserve_bytes: 0, block_bytes: 300, index_streams_min: 1, ..Settings::default() },
         DiskFormat::Seven,
     )
 }
 
-fn with(settings: Settings, format: DiskFormat) -> World {
+pub(super) fn with(settings: Settings, format: DiskFormat) -> World {
     let world = World::with(settings);
     world.store.raise_format(format).unwrap();
     world
@@ -552,7 +376,7 @@ fn store(world: &World, part: u32, rows: impl Iterator<Item = RowOf>) {
 /// Returns the streams and half minutes in which the index expects equal entries.
 fn repeats(world: &World) -> BTreeSet<(u64, i64)> {
     let (view, mut found) = (world.store.db().view(), BTreeSet::new());
-    let index = view.window_index(segment(0).window, "default").unwrap();
+    let index = view.window_index(hour(), "default").unwrap();
     let read = index.streams(&index.candidates(&[]).unwrap(), |_, stream| {
         let number = number(&Labels::from_bytes(stream.labels).unwrap())?;
         found.extend((0..120).filter(|half| stream.shared >> half & 1 == 1).map(|half| (number, half)));
@@ -561,20 +385,16 @@ fn repeats(world: &World) -> BTreeSet<(u64, i64)> {
     read.map(|()| found).unwrap()
 }
 
-fn number(labels: &Labels) -> Option<u64> {
-    labels.value("app")?.strip_prefix("app-")?.parse().ok()
-}
-
 pub(super) fn id_of(stream: u32) -> String {
     blake3::hash(&stream.to_le_bytes()).to_hex()[..32].to_owned()
 }
 
-fn index(world: &World) {
+pub(super) fn index(world: &World) {
     while world.store.summarize(Duration::ZERO).unwrap() || world.store.index(Duration::ZERO).unwrap() {}
 }
 
 fn has_index(world: &World) -> bool {
-    let (view, window) = (world.store.db().view(), segment(0).window);
+    let (view, window) = (world.store.db().view(), hour());
     view.has_keys(Family::Extents, &index_bounds(window))
         || view.value(Family::Settings, &cover_key(window)).unwrap().is_some()
 }

@@ -15,6 +15,7 @@ use proptest::prelude::{Just, Strategy, prop_oneof};
 use tempfile::TempDir;
 
 use crate::batch::pack;
+use crate::period::Period;
 use crate::{Append, Commit, CommitError, Committed, ScanOutcome, ScanRequest, Scanned, Settings, Store};
 
 /// A store in a temporary directory. It writes format 2 until its format is raised.
@@ -195,6 +196,11 @@ pub(super) fn at(seconds: i64) -> i64 {
 pub(super) fn segment(part: u32) -> SegmentId {
     let journal = JournalId { node: NodeId::from_bytes([1; 32]), boot: Boot::from_bytes([2; 16]) };
     SegmentId { window: Window(WINDOW), journal, part }
+}
+
+/// Returns the period of [`segment`].
+pub(super) fn hour() -> Period {
+    Period::hour(Window(WINDOW))
 }
 
 /// All time.
