@@ -101,7 +101,7 @@ impl Summary {
         match self {
             Summary::Sum { count, sum } => {
                 *count = count.saturating_add(values.len() as u64);
-                values.iter().for_each(|value| sum.add(*value));
+                sum.add_all(values);
             }
             Summary::Distribution(distribution) => distribution.add(values),
             other => values.iter().for_each(|value| other.add(time, *value)),

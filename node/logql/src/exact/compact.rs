@@ -24,9 +24,21 @@ impl CompactSum {
         if !number.is_finite() {
             return self.rest.get_or_insert_default().add(number);
         }
-        let (mantissa, exponent) = parts(number);
-        let mantissa = if number.is_sign_negative() { -mantissa.cast_signed() } else { mantissa.cast_signed() };
-        self.add_scaled(mantissa.into(), exponent);
+        let (mantissa, exponent) = signed_parts(number);
+        self.add_scaled(mantissa, exponent);
+    }
+
+    /// Adds numbers. If they have similar magnitudes, it checks for an overflow only once.
+    pub(crate) fn add_all(&mut self, numbers: &[f64]) {
+        let exponents = numbers.iter().filter(|number| **number != 0.0).map(|number| parts(*number).1);
+        let (least, most) = exponents.fold((EXPONENT_MAX, -EXPONENT_MAX), |(a, b), it| (a.min(it), b.max(it)));
+        let bits = most - least + (f64::MANTISSA_DIGITS + usize::BITS - numbers.len().leading_zeros()).cast_signed();
+        if most > parts(f64::MAX).1 || bits > 126 {
+            return numbers.iter().for_each(|number| self.add(*number));
+        }
+        // Only a zero can have a lower exponent.
+        let scaled = |(mantissa, exponent): (i128, i32)| mantissa << (exponent - least).max(0);
+        self.add_scaled(numbers.iter().map(|number| scaled(signed_parts(*number))).sum(), least);
     }
 
     /// Adds another sum.
@@ -112,6 +124,13 @@ impl CompactSum {
     }
 }
 
+/// Like [`parts`], with the sign in the mantissa.
+#[inline]
+fn signed_parts(number: f64) -> (i128, i32) {
+    let (mantissa, exponent) = parts(number);
+    (if number.is_sign_negative() { -mantissa.cast_signed() } else { mantissa.cast_signed() }.into(), exponent)
+}
+
 /// Returns `integer` times 2^`bits`, if its magnitude is less than 2^126.
 #[inline]
 fn shifted(integer: i128, bits: i32) -> Option<i128> {
@@ -150,7 +169,28 @@ mod tests {
         ]
     }
 
+    #[test]
+    fn many_numbers_at_once_do_not_overflow() {
+        for (power, count) in (55..80).flat_map(|power| [1, 2, 15, 5_000].map(|count| (power, count))) {
+            let (large, mut sum) = ((2.0 - f64::EPSILON) * 2f64.powi(power), CompactSum::default());
+            for number in [large, large, -large, -large] {
+                sum.add_all(&[vec![1.0, 0.0], vec![number; count]].concat());
+            }
+            assert_eq!(sum.value().to_string(), "4", "{count} numbers of 2^{power}");
+        }
+    }
+
     proptest! {
+        #[test]
+        fn adding_at_once_equals_adding_each(lists in vec(vec(number(), 0..6), 1..4)) {
+            let (mut sum, mut long) = (CompactSum::default(), ExactSum::default());
+            for numbers in &lists {
+                sum.add_all(numbers);
+                numbers.iter().for_each(|number| long.add(*number));
+                prop_assert_eq!(format!("{:?}", sum.value()), format!("{:?}", long.value()));
+            }
+        }
+
         #[test]
         fn compact_sums_equal_long_ones(kept in vec(number(), 0..8), removed in vec(number(), 0..4)) {
             let (mut sum, mut other, mut long) = (CompactSum::default(), CompactSum::default(), ExactSum::default());
