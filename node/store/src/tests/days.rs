@@ -87,20 +87,24 @@ fn a_listing_has_no_labels_of_the_windows_and_classes_that_are_left_out() {
 #[test]
 fn the_purge_of_one_window_removes_its_labels_from_the_index_of_the_day() {
     let (world, erased) = (world(), DAY.segment(2));
+    let db = world.store.db();
+    db.rocks.set_options_cf(db.family(Family::Extents), &[("disable_auto_compactions", "true")]).unwrap();
     let forms = || BTreeSet::from_iter(search(world.directory.path(), "app-222").into_iter().map(|(form, _)| form));
-    // The files then have the index of the day apart from everything of the erased window.
+    // No file has keys of both windows, so a compaction of the erased one does not reach the index.
     for (segment, streams) in [(DAY.segment(0), 0..50), (erased, 200..250)] {
         write(&world, segment, streams);
+        while world.store.summarize(std::time::Duration::ZERO).unwrap() {}
+        db.flush().unwrap();
     }
-    while world.store.summarize(std::time::Duration::ZERO).unwrap() {}
-    world.store.db().flush().unwrap();
     index(&world);
-    world.store.db().flush().unwrap();
-    assert!(indexes(&world) == [day()] && forms().contains(&Form::WindowIndex));
+    db.flush().unwrap();
+    assert_eq!(indexes(&world), [day()]);
+    world.drop_segment(&DAY.segment(0));
+    db.flush().unwrap();
+    assert!(indexes(&world).is_empty() && forms().contains(&Form::WindowIndex));
     let id = id_of("all");
     let erasure = Erasure { ids: &[id], may_cover: &|_, _| true, covers: &|_, _, _| Some(id), blanks: &|_, _| None };
     world.store.erase(&erased, &SeqSet::from_range(0..1), &erasure).unwrap();
-    world.store.db().flush().unwrap();
     world.store.purge(&[(id, erased.window..=erased.window)]).unwrap();
     assert_eq!(forms(), BTreeSet::new());
 }
