@@ -8,6 +8,7 @@ mod interruptible;
 mod kept;
 mod literals;
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use logmesh_base::rows::Automaton;
@@ -163,12 +164,14 @@ pub(crate) fn searching(pattern: &str) -> Result<TextRegex, RegexError> {
 
 /// A regular expression for line filters. Its dot also matches newlines. Searches can be cancelled like those of
 /// [`TextRegex`].
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct LineRegex {
     quick: BytesRegex,
     interruptible: Interruptible,
     /// Built when a scan needs it. `None` inside if it would be too large.
     automaton: OnceLock<Option<LineAutomaton>>,
+    /// The lines that scans have tested while there was no automaton.
+    tested: AtomicUsize,
     /// Texts of which every matching line contains at least one.
     pub literals: Literals,
     /// See [`TextRegex::cost`].
@@ -188,6 +191,14 @@ impl LineRegex {
     pub fn automaton(&self) -> Option<&dyn Automaton> {
         let automaton = self.automaton.get_or_init(|| LineAutomaton::new(self.interruptible.nfa()));
         automaton.as_ref().map(|automaton| automaton as &dyn Automaton)
+    }
+
+    /// Returns the automaton for testing further `lines`, once scans have tested as many as the expression has states.
+    /// That of a word takes tens of milliseconds to build, and most searches for an id or a rare word test few lines.
+    pub fn automaton_for(&self, lines: usize) -> Option<&dyn Automaton> {
+        let states = self.interruptible.nfa().states().len();
+        let is_due = || self.tested.fetch_add(lines, Ordering::Relaxed) + lines >= states;
+        (self.automaton.get().is_some() || is_due()).then(|| self.automaton())?
     }
 
     /// Returns whether the line contains a match.
@@ -214,7 +225,7 @@ fn unanchored(pattern: &str) -> Result<LineRegex, RegexError> {
     let mut parser = regex_syntax::ParserBuilder::new().utf8(false).nest_limit(REGEX_NESTING_MAX).build();
     let literals = parser.parse(&translated).map_or_else(|_| Literals::default(), |hir| Literals::of(&hir));
     let cost = classes_cost + interruptible.nfa().memory_usage();
-    Ok(LineRegex { quick, interruptible, automaton: OnceLock::new(), literals, cost })
+    Ok(LineRegex { quick, interruptible, automaton: OnceLock::new(), tested: AtomicUsize::new(0), literals, cost })
 }
 
 /// Translates an expression from Go's dialect to that of the `regex` crate.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crate::record::Labels;
 use crate::time::Timestamp;
 pub use excerpts::{Detached, Excerpts, Keys};
-pub use line_test::{Automaton, Escape, LineCheck, LinePattern, LineTest, Literal, is_searched};
+pub use line_test::{Automaton, AutomatonSource, Escape, LineCheck, LinePattern, LineTest, Literal, is_searched};
 pub use request::{Counting, LineText, Needs, Picking};
 pub use shorten::{
     KeptValue, LineNeed, Need, Shorten, Syntax, Template, TextShape, Value, ValueNeed, ValueReader, ValueUse,

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use logmesh_base::reading::Reading;
-use logmesh_base::rows::{self, LineCheck, Literal, Rows};
+use logmesh_base::rows::{self, Automaton, AutomatonSource, LineCheck, Literal, Rows};
 use logmesh_template::Interrupt;
 use logmesh_template::regexes::{LineRegex, line_regex};
 use memchr::memmem::Finder;
@@ -162,14 +162,9 @@ impl Pattern {
             _ => interrupt.within(|| self.confirms(line)),
         };
         let confirm = (!is_exact).then(|| Box::new(confirms) as LineCheck<'_>);
-        let automaton = match self {
-            Pattern::Regex(regex, _) if !is_exact => regex.automaton(),
-            Pattern::Shape(shape, _) => shape.automaton(),
-            Pattern::Ip(search, _) => search.automaton(),
-            Pattern::Regex(..) | Pattern::Needle(_) | Pattern::Escaped(..) => None,
-        };
+        let automaton = (!is_exact).then_some(self as &dyn AutomatonSource);
         // A single character occurs in too many columns to save the automaton any work.
-        if automaton.is_some() && literals.iter().any(|literal| literal.text.len() == 1) {
+        if !is_exact && literals.iter().any(|literal| literal.text.len() == 1) && self.automaton(MANY_LINES).is_some() {
             literals.clear();
         }
         let escape = match self {
@@ -245,6 +240,17 @@ impl Pattern {
     }
 }
 
+impl AutomatonSource for Pattern {
+    fn automaton(&self, lines: usize) -> Option<&dyn Automaton> {
+        match self {
+            Pattern::Regex(regex, _) => regex.automaton_for(lines),
+            Pattern::Shape(shape, _) => shape.automaton(),
+            Pattern::Ip(search, _) => search.automaton(),
+            Pattern::Needle(_) | Pattern::Escaped(..) => None,
+        }
+    }
+}
+
 /// Returns the row in `from..end` whose line contains byte `at`. The exponential search is fast for near rows and takes
 /// logarithmic time for distant ones.
 fn row_at(rows: &Rows, from: usize, end: usize, at: usize) -> usize {
@@ -260,6 +266,8 @@ fn row_at(rows: &Rows, from: usize, end: usize, at: usize) -> usize {
 
 /// Length from which a search in a line can take so long that it must be cancellable. A guess.
 const LONG_LINE_BYTES: usize = 1 << 10;
+/// A number of lines for which any automaton is worth building.
+const MANY_LINES: usize = 1 << 24;
 
 #[cfg(test)]
 mod tests {
@@ -278,6 +286,15 @@ mod tests {
         }
         rows.lines = lines.concat().into();
         rows
+    }
+
+    #[test]
+    fn a_word_gets_its_automaton_only_after_many_lines() {
+        let filter = LineFilter { op: LineOp::Words, alternatives: vec![LinePattern::Text("seldom".to_owned())] };
+        let (test, interrupt) = (LineTest::new(&filter).unwrap(), Interrupt::default());
+        let has_automaton = |lines| test.for_scan(&interrupt).patterns[0].automaton.unwrap().automaton(lines).is_some();
+        assert!(!has_automaton(50));
+        assert!((0..20).any(|_| has_automaton(50)) && has_automaton(1));
     }
 
     proptest! {

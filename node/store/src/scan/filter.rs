@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use logmesh_base::rows::{Automaton, LineCheck, LinePattern, LineTest, Literal, is_searched};
+use logmesh_base::rows::{AutomatonSource, LineCheck, LinePattern, LineTest, Literal, is_searched};
 use logmesh_base::varint::take_bytes;
 use logmesh_blocks::{Block, BlockError, Filter, Needle, RowSet};
 use memchr::memmem::Finder;
@@ -23,7 +23,7 @@ struct Pattern<'a> {
     needs_letters: bool,
     literals: Vec<Text>,
     confirm: Option<&'a LineCheck<'a>>,
-    automaton: Option<&'a dyn Automaton>,
+    automaton: Option<&'a dyn AutomatonSource>,
 }
 
 /// A literal, compiled for columns and for plain text.
@@ -144,10 +144,10 @@ impl<'a> Pattern<'a> {
         for text in &self.literals {
             candidates = candidates.union(block.find(&text.needle, rows.clone())?);
         }
-        if let Some(automaton) = self.automaton {
+        let Some(confirm) = self.confirm.filter(|_| !candidates.is_empty()) else { return Ok(candidates) };
+        if let Some(automaton) = self.automaton.and_then(|source| source.automaton(candidates.len(row_count))) {
             return block.accepted(automaton, &candidates);
         }
-        let Some(confirm) = self.confirm else { return Ok(candidates) };
         let lines = block.lines(&candidates)?;
         let mut lines = lines.iter();
         Ok(candidates.filter(row_count, |_| lines.next().is_some_and(confirm)))

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use logmesh_base::record::Labels;
-use logmesh_base::rows::{Automaton, Counting, LineCheck, LinePattern, LineTest, LineText, Literal};
+use logmesh_base::rows::{Automaton, AutomatonSource, Counting, LineCheck, LinePattern, LineTest, LineText, Literal};
 use logmesh_base::segment::SegmentId;
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
@@ -108,6 +108,13 @@ proptest! {
     }
 }
 
+impl AutomatonSource for Parity {
+    fn automaton(&self, lines: usize) -> Option<&dyn Automaton> {
+        assert!(lines > 0, "a block without candidates needs no automaton");
+        (lines > 1).then_some(self)
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
@@ -127,7 +134,7 @@ proptest! {
             LineTest { in_metadata: false, negative: *negative, patterns: vec![LinePattern {
                 literals,
                 confirm: confirms.then(|| Box::new(is_even) as LineCheck<'_>),
-                automaton: (*confirms && row % 2 == 0).then_some(&Parity as &dyn Automaton),
+                automaton: (*confirms && row % 2 == 0).then_some(&Parity as &dyn AutomatonSource),
                 escape: None,
             }] }
         }).collect();

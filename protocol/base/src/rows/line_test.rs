@@ -28,9 +28,9 @@ pub struct LinePattern<'a> {
     pub literals: Vec<Literal>,
     /// Tells whether a line that contains one of the literals matches. `None` if every such line matches.
     pub confirm: Option<LineCheck<'a>>,
-    /// Gives the same answers as `confirm`, but can read a line in parts. A scan prefers it where it stores lines in
-    /// parts.
-    pub automaton: Option<&'a dyn Automaton>,
+    /// Its automaton gives the same answers as `confirm`, but can read a line in parts. A scan asks for it where it
+    /// stores lines in parts.
+    pub automaton: Option<&'a dyn AutomatonSource>,
     /// Set if only lines with an escape match.
     pub escape: Option<Escape<'a>>,
 }
@@ -60,6 +60,12 @@ pub trait Automaton: Sync {
 
     /// Returns a number that is greater than all states.
     fn states_end(&self) -> u32;
+}
+
+/// Builds an automaton when a scan needs it.
+pub trait AutomatonSource: Sync {
+    /// Returns the automaton for testing this number of lines, unless it is too large or not yet worth building.
+    fn automaton(&self, lines: usize) -> Option<&dyn Automaton>;
 }
 
 /// Tells whether a line matches.
