@@ -17,7 +17,7 @@ use jiff::tz::TimeZone;
 use logmesh_collect::Multiline;
 use logmesh_ingest::table::Header;
 use logmesh_ingest::text::{Encoding, parse_encoding};
-use logmesh_ingest::timestamps::TimestampFormat;
+use logmesh_ingest::timestamps::{TimestampFormat, zone_named};
 use logmesh_runtime::config::parse_duration;
 
 use self::sending::{Sending, Tally, sentence};
@@ -252,7 +252,7 @@ fn parse_joining(typed: &str) -> Result<Joining, String> {
 }
 
 fn parse_time_zone(typed: &str) -> Result<TimeZone, String> {
-    TimeZone::get(typed).map_err(|_| "unknown time zone; write it like UTC or Europe/Berlin".to_owned())
+    zone_named(typed).map_err(|_| "unknown time zone; write it like UTC or Europe/Berlin".to_owned())
 }
 
 const EXAMPLES: &str = "\

@@ -9,7 +9,7 @@ use jiff::tz::TimeZone;
 use logmesh_base::time::Timestamp;
 use logmesh_ingest::table::Header;
 use logmesh_ingest::text::{Encoding, parse_encoding};
-use logmesh_ingest::timestamps::{TimestampFormat, TimestampReader};
+use logmesh_ingest::timestamps::{TimestampFormat, TimestampReader, zone_named};
 use regex::RegexSet;
 
 use crate::collected::Labels;
@@ -81,7 +81,7 @@ impl Job {
             },
             zone: match job.timezone.as_str() {
                 "" => TimeZone::system(),
-                name => TimeZone::get(name).map_err(|error| error.to_string())?,
+                name => zone_named(name).map_err(|error| error.to_string())?,
             },
         })
     }

@@ -19,7 +19,7 @@ use crate::metadata::Metadata;
 use crate::order::{Order, Repeats};
 use crate::table::{Columns, Header, Row, Rows};
 use crate::text::{Encoding, Splitter, parse_encoding};
-use crate::timestamps::{Finding, Neighbours, TimestampFormat, TimestampReader};
+use crate::timestamps::{Finding, Neighbours, TimestampFormat, TimestampReader, zone_named};
 
 /// The statements of a sender about its lines.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +38,7 @@ impl Reading {
         let charset = content_type.split(';').find_map(|parameter| parameter.trim().strip_prefix("charset="));
         let encoding = charset.and_then(|name| parse_encoding(name.trim_matches('"')).ok()?);
         let format = format.or(zone.and(Some("auto"))).map(str::parse).transpose();
-        let zone = zone.map(TimeZone::get).transpose();
+        let zone = zone.map(zone_named).transpose();
         Ok(Self {
             encoding: encoding.filter(|encoding| *encoding != encoding_rs::UTF_8),
             format: format.map_err(|why| invalid("Logmesh-Time-Format", why))?,

@@ -32,6 +32,7 @@ pub(crate) use self::fields::is_zone_field;
 use self::fields::{Fields, Role};
 pub use self::neighbours::Neighbours;
 use self::zones::Zone;
+pub use self::zones::zone_named;
 use crate::text::without_colours;
 
 /// Reads the timestamps of lines that come from one source.

@@ -5,7 +5,7 @@ use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
 
 use super::layout::{Date, Day, Reading};
-use super::zones::Zone;
+use super::zones::{Zone, zone_named};
 use super::{DateOrder, Doubt, Finding, FoundTimestamp, Layout, Lead, TimestampFormat, TimestampReader};
 
 /// One meaning of a timestamp.
@@ -85,7 +85,7 @@ impl TimestampReader {
                 let offset = self.own_offset(name, at).or_else(|| of_seconds(seconds?));
                 (offset, offset.is_none().then_some(Doubt::AmbiguousZone(name)))
             }
-            Zone::Name(name) => TimeZone::get(name).map_or((None, Some(Doubt::UnknownZone)), |zone| {
+            Zone::Name(name) => zone_named(name).map_or((None, Some(Doubt::UnknownZone)), |zone| {
                 let (offset, doubt) = self.offset_in(&zone, at);
                 (Some(offset), doubt)
             }),

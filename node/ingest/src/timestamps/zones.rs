@@ -2,7 +2,19 @@
 
 mod long_names;
 
+use jiff::tz::{self, TimeZone, TimeZoneDatabase};
+
 use super::cursor::Cursor;
+
+/// Returns the zone with this name of the IANA database.
+pub fn zone_named(name: &str) -> Result<TimeZone, jiff::Error> {
+    look_up(tz::db(), name)
+}
+
+/// Prefers the database of the host, which gets updates. That of Debian 13 lacks older names, such as `US/Eastern`.
+fn look_up(of_host: &TimeZoneDatabase, name: &str) -> Result<TimeZone, jiff::Error> {
+    of_host.get(name).or_else(|_| TimeZoneDatabase::bundled().get(name))
+}
 
 /// A time zone as it was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,6 +211,12 @@ const ABBREVIATIONS: &[(&str, Option<i16>)] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_zone_that_the_host_lacks_is_known() {
+        let is_known = |name| look_up(&TimeZoneDatabase::none(), name).is_ok();
+        assert_eq!(["EST5EDT", "US/Eastern", "Asia/Calcutta", "Mars/Olympus"].map(is_known), [true, true, true, false]);
+    }
 
     #[test]
     fn abbreviations_are_sorted_for_the_search() {

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use ipnet::IpNet;
 use jiff::tz::TimeZone;
 use logmesh_ingest::syslog::Clocks;
-use logmesh_ingest::timestamps::{Doubt, TimestampFormat};
+use logmesh_ingest::timestamps::{Doubt, TimestampFormat, zone_named};
 
 use super::check::Problem;
 use super::{Own, TlsFiles, check_tenant};
@@ -90,7 +90,7 @@ impl Listen {
 
     /// Returns how the times of syslog messages are read.
     pub fn clocks(&self) -> Clocks {
-        let zone = TimeZone::get(&self.syslog_timezone).unwrap_or_else(|_| TimeZone::system());
+        let zone = zone_named(&self.syslog_timezone).unwrap_or_else(|_| TimeZone::system());
         Clocks { zone, format: self.time_format().expect("the settings were checked") }
     }
 
@@ -100,7 +100,7 @@ impl Listen {
 
     /// Checks that each endpoint can work, and that the operator has decided who may send to it.
     pub(super) fn check(&self, own: &Own) -> Result<(), Problem> {
-        if !self.syslog_timezone.is_empty() && TimeZone::get(&self.syslog_timezone).is_err() {
+        if !self.syslog_timezone.is_empty() && zone_named(&self.syslog_timezone).is_err() {
             let why = format!("this host knows no time zone {:?}; write it like Europe/Berlin", self.syslog_timezone);
             return Err(Problem { key: "listen.syslog_timezone", why });
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jiff::tz::TimeZone;
 use logmesh_collect::{FailureAction, TimestampStage};
+use logmesh_ingest::timestamps::zone_named;
 use logmesh_protocol::time::Timestamp;
 use logmesh_template::read_go_time;
 
@@ -36,7 +37,7 @@ impl Dating {
         let formats = [&stage.format].into_iter().chain(stage.fallback_formats.iter().flatten());
         let zone = |name: &str| match name {
             "Local" => Ok(TimeZone::system()),
-            _ => TimeZone::get(name).map_err(|_| format!("location {name:?} is not a zone such as Europe/Berlin")),
+            _ => zone_named(name).map_err(|_| format!("location {name:?} is not a zone such as Europe/Berlin")),
         };
         Ok(Self {
             source: stage.source.clone(),
