@@ -43,13 +43,13 @@ impl Client {
     /// Returns the exit code, the standard output and the standard error of a command.
     pub fn run_with_streams(&self, arguments: &(impl Arguments + ?Sized)) -> (Option<i32>, String, String) {
         let (url, mut words) = (self.url(""), arguments.words());
-        println!("$ logmesh {}", words.join(" "));
+        eprintln!("$ logmesh {}", words.join(" "));
         words.extend(["--node", &url]);
         if let Some(header) = self.authorization().filter(|_| !words.iter().any(|word| word.starts_with("--token"))) {
             words.extend(["--token", header.trim_start_matches("Bearer ")]);
         }
         let (status, output, errors) = run_logmesh(&words);
-        println!("{output:.SHOWN_CHARACTERS_MAX$}{errors:.SHOWN_CHARACTERS_MAX$}");
+        eprintln!("{output:.SHOWN_CHARACTERS_MAX$}{errors:.SHOWN_CHARACTERS_MAX$}");
         (status.code(), output, errors)
     }
 }

@@ -12,11 +12,12 @@ pub(crate) fn compare(title: &str, programs: &[Program], measure: impl Fn(&Progr
     for _ in 0..size_from_env("LOGMESH_BENCH_RUNS", 3) {
         programs.iter().zip(&mut runs).for_each(|(program, runs)| runs.push(measure(program)));
     }
-    println!("\n{title:<60}{}", String::from_iter(programs.iter().map(|program| format!("{:>22}", program.name()))));
+    let heads = String::from_iter(programs[1..].iter().map(|program| format!(" {} | ratio |", program.name())));
+    println!("\n| {title} | {} |{heads}\n|---|{}", programs[0].name(), "--:|".repeat(2 * programs.len() - 1));
     for (row, (name, _)) in runs[0][0].iter().enumerate() {
         let medians = Vec::from_iter(runs.iter().map(|runs| quantile(runs.iter().map(|run| run[row].1), 0.5)));
-        let others = medians[1..].iter().map(|other| format!("{other:>14.2} ({:>5.2})", medians[0] / other));
-        println!("  {name:<58}{:>22.2}{}", medians[0], String::from_iter(others));
+        let others = medians[1..].iter().map(|other| format!(" {other:.2} | {:.2} |", medians[0] / other));
+        println!("| {name} | {:.2} |{}", medians[0], String::from_iter(others));
     }
 }
 

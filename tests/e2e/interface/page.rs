@@ -257,7 +257,7 @@ fn run_script(name: &str, mesh: &mut Mesh) {
             Some(("thaw", Ok(at))) => mesh.nodes[at].signal("CONT"),
             Some(("start", Ok(at))) => mesh.nodes[at].restart(),
             _ => {
-                eprintln!("{name}: {line}");
+                println!("{name}: {line}");
                 continue;
             }
         }

@@ -96,7 +96,7 @@ impl Ran {
     fn of(child: Child) -> Self {
         let output = child.wait_with_output().unwrap();
         let [out, error] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-        println!("{out}{error}");
+        eprintln!("{out}{error}");
         Self { code: output.status.code(), said: format!("{out}{error}"), out }
     }
 
@@ -132,7 +132,7 @@ fn logmesh(node: &Node, words: &str) -> Command {
     let mut command = Command::new(binary());
     command.env_clear().args(words.split(' ')).env("LOGMESH_URL", node.plan.http.to_string());
     command.envs(fs::read_to_string(node.plan.data.join("admin.token")).map(|token| ("LOGMESH_TOKEN", token)));
-    println!("$ logmesh {words}");
+    eprintln!("$ logmesh {words}");
     command
 }
 
