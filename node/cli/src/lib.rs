@@ -173,7 +173,7 @@ commands! {
     Apply(apply::Apply),
     /// Delete log entries on all nodes, after showing them
     ///
-    /// Deletes the entries that `logmesh query` finds with the same query and times. They disappear from all answers
+    /// Deletes the entries that `logmesh query` finds with the same LogQL and times. They disappear from all answers
     /// immediately. You can undo a deletion for 24 hours. Then all nodes erase the data from their disks.
     Delete(delete::Delete),
     /// Copy the logs, deletions, policies and settings of all nodes into a directory or a bucket

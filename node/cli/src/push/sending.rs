@@ -231,7 +231,8 @@ impl Tally {
         }
         self.rejected += count;
         let lines = if *count == 1 { "1 line was".to_owned() } else { format!("{} lines were", human_count(*count)) };
-        let hint = if *too_old { "; --time-format none stores old lines with the current time" } else { "" };
+        let hint = "; keep them longer with `logmesh retention`, or give them the current time with --time-format none";
+        let hint = if *too_old { hint } else { "" };
         self.complaints.push(format!("{name}: {lines} not stored: {reasons}{hint}"));
     }
 }
