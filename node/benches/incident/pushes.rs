@@ -11,7 +11,7 @@ use logmesh_tests::size_from_env;
 pub(crate) fn small(lines: &Lines, nodes: usize, (records_in_push, rate): (u64, u64)) {
     let load = Load::new((records_in_push, rate), seconds(20));
     compare(
-        &format!("{nodes} nodes, {rate} records a second, {records_in_push} a push"),
+        &format!("a mesh of {nodes}, {rate} records a second, {records_in_push} a push"),
         &Program::all(nodes),
         |program| {
             let system = program.start(nodes, |_, _| ());

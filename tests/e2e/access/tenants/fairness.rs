@@ -26,7 +26,7 @@ fn a_quiet_tenant_keeps_its_queries() {
         assert!(["quiet", "loud"].iter().all(|tenant| push_is_accepted(&mesh.client(0), tenant, &body)));
     }
     let form = r#"query=sum by (status) (count_over_time({app="web"} | logfmt [1h]))"#;
-    let query = |client: &Client, tenant: &str| read(client, tenant, "query", form).status == 200;
+    let query = |client: &Client, tenant: &str| read(&client.uncached(), tenant, "query", form).status == 200;
     compare(&mesh.nodes[0], ("requests_per_second", 1), &query);
 }
 
@@ -126,6 +126,6 @@ fn push_is_accepted(client: &Client, tenant: &str, body: &[u8]) -> bool {
     client.post("/loki/api/v1/push", &headers, body).expect("an answer").status == 204
 }
 
-/// Records in a push.
-const RECORDS: u64 = 1000;
+/// Records in a push. A served request must cost far more than sending it, or the loud tenant cannot exceed the capacity.
+const RECORDS: u64 = 5000;
 const ROUND: Duration = Duration::from_secs(4);

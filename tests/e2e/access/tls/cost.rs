@@ -23,6 +23,7 @@ fn tls_and_tokens_take_at_most_15_percent_more_cpu() {
         let url = mesh.client(0).url(&format!("/loki/api/v1/query_range?limit=1000&step=60&repeat=[1-{scale}]"));
         let mut curl = Command::new("curl");
         curl.args(["-sSf", "--fail-early", "--cacert", ca, "--oauth2-bearer", &token, &url]);
+        curl.args(["--header", "Cache-Control: no-cache"]);
         let output = curl.args(["--data-urlencode", &format!("query={query}")]).output().expect("curl is installed");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         assert!(String::from_utf8_lossy(&output.stdout).contains("\"values\""), "{query} finds nothing");
@@ -33,7 +34,7 @@ fn tls_and_tokens_take_at_most_15_percent_more_cpu() {
         compare("metric queries", &meshes, |mesh| query(mesh, r#"sum(rate({service_name=~".+"} |= "error" [1m]))"#)),
         compare("pushes", &meshes, |mesh| push(mesh, scale)),
     ];
-    assert!(extra.iter().all(|percent| *percent <= 15.0), "{extra:?}");
+    assert!(extra.iter().all(|percent| *percent <= 15.0), "TLS and tokens add {extra:.1?} %");
 }
 
 /// Returns by how many percent the second node needs more CPU time for `work`. The nodes take turns, so that other load

@@ -1,7 +1,7 @@
 //! Measures the requests and the memory that the archive costs three nodes at 10 MB/s. `ARCHIVE_MB` sets the size.
 //!
 //! `ARCHIVE_ORIGINS` sets how many of the nodes receive the load. Each ends the hour with a small object or two, which weigh
-//! more in a short run than in a real hour of 36 GB.
+//! more in a short run than in a real hour of 36 GB. So do the 60 small requests that any hour takes.
 
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::harness::{LONG_TIMEOUT, Mesh, S3, Weight, eventually, now_nanos, size
 #[test]
 #[ignore = "a benchmark: make bench-archive"]
 fn a_gigabyte_takes_at_most_fifty_requests() {
-    let (_turn, s3, megabytes) = (Weight::Alone.turn(), S3::start(), size_from_env("ARCHIVE_MB", 1_000));
+    let (_turn, s3, megabytes) = (Weight::Alone.turn(), S3::start(), size_from_env("ARCHIVE_MB", MB_MIN));
     let location = s3.location("bench");
     let own = [("LOGMESH_ARCHIVE_LOCATION", location.as_str()), ("LOGMESH_STORE_SEAL_AFTER_QUIET", "5s")];
     let mesh = Mesh::start(3, &[&own[..], &s3.variables()].concat());
@@ -67,5 +67,9 @@ fn a_gigabyte_takes_at_most_fifty_requests() {
     println!("uploads of a quiet hour  {quiet_uploads}");
     println!("peak memory of a node    {memory} MB");
     println!("targets: 50 requests for each GB, one upload of a quiet hour, less than 300 MB");
-    assert!(quiet_uploads == 1 && memory < 300 && (per_gigabyte <= 50.0 || megabytes < 1_000 * origins as u64));
+    let has_few_requests = per_gigabyte <= 50.0 || megabytes < MB_MIN * origins as u64;
+    assert!(quiet_uploads == 1 && memory < 300 && has_few_requests, "a target is missed");
 }
+
+/// The least size for each origin at which the requests are judged.
+const MB_MIN: u64 = 4_000;
