@@ -131,10 +131,9 @@ web-check: ## check that the committed page matches its source
 	$(NPM) ci --ignore-scripts --no-audit --no-fund
 	$(NPM) run check
 
-# The end-to-end tests. Those that measure use the release profile, or BINARY.
+# The end-to-end tests. Benchmarks and most soaks use the release profile, or BINARY.
 E2E_DEBUG := cargo test --workspace --test e2e
-E2E := cargo test --release --workspace --test e2e
-MEASURE := $(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY)) $(E2E_DEBUG),$(E2E))
+E2E := $(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY)) $(E2E_DEBUG),cargo test --release --workspace --test e2e)
 
 include tests/make/bench.mk
 include tests/make/soak.mk

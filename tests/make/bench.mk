@@ -1,6 +1,6 @@
 # The benchmarks. The Makefile includes this file. For those of all crates, run `cargo bench --workspace --benches`.
 
-## Measure (GB=0.1: fewer logs; BINARY=FILE: most measure this binary instead of a release build)
+## Measure (GB=0.1: fewer logs; BINARY=FILE: measure this binary instead of a release build)
 
 # The size of each kind of log in GB, and the number of nodes.
 GB := 1
@@ -38,14 +38,14 @@ else
 		cargo bench --workspace --bench node -- '$(BENCH)'
 endif
 
-bench-archive: setup-tests ## requests and memory of the archive at 10 MB/s (ARCHIVE_MB=1000)
-	$(MEASURE) archive::writing::bench:: -- --ignored --nocapture
+bench-archive: setup-tests ## requests and memory of the archive at 10 MB/s (ARCHIVE_MB=4000)
+	$(E2E) archive::writing::bench:: -- --ignored --nocapture
 
 bench-archive-reading: setup ## searches of three nodes in lines that only the archive has
-	LOGMESH_BENCH_BYTES=$(BYTES) $(MEASURE) archive::reading::bench:: -- --ignored --nocapture
+	LOGMESH_BENCH_BYTES=$(BYTES) $(E2E) archive::reading::bench:: -- --ignored --nocapture
 
 bench-backup: setup-tests ## a backup and a restore, against copying the same bytes
-	LOGMESH_TEST_GB=$(or $(GB),1) $(MEASURE) backup::speed:: -- --ignored --nocapture
+	LOGMESH_TEST_GB=$(or $(GB),1) $(E2E) backup::speed:: -- --ignored --nocapture
 
 bench-cluster: $(BUILD_PACKED) ## questions about 3,000 pods, busy and for a month (VICTORIALOGS=FILE, BASELINE=FILE, ARGS=--help)
 	@mkdir -p $(TARGET)/tmp
@@ -56,35 +56,37 @@ bench-entry: setup-tests ## disk and searches in a mesh of six nodes, one of whi
 	$(E2E) balance:: -- --ignored --nocapture
 
 bench-experiment: setup-tests ## an experiment, against DuckDB on the exported files (UNITS=5000000, of ten lines each)
-	LOGMESH_BENCH_UNITS=$(or $(UNITS),5000000) $(MEASURE) experiments::bench:: -- --ignored --nocapture
+	LOGMESH_BENCH_UNITS=$(or $(UNITS),5000000) $(E2E) experiments::bench:: -- --ignored --nocapture
 
 bench-quality: setup-tests ## the quality of a model, against DuckDB on the exported files (PREDICTIONS=10000000)
-	LOGMESH_BENCH_PREDICTIONS=$(or $(PREDICTIONS),10000000) $(MEASURE) experiments::bench_quality:: -- --ignored --nocapture
+	LOGMESH_BENCH_PREDICTIONS=$(or $(PREDICTIONS),10000000) $(E2E) experiments::bench_quality:: -- --ignored --nocapture
 
 KINDS ?= json
 bench-export: setup ## an export of one hour, for each of the KINDS of `logmesh generate`
-	LOGMESH_BENCH_GB=$(GB) LOGMESH_BENCH_KINDS='$(KINDS)' $(MEASURE) export::bench:: -- --ignored --nocapture
+	LOGMESH_BENCH_GB=$(GB) LOGMESH_BENCH_KINDS='$(KINDS)' $(E2E) export::bench:: -- --ignored --nocapture
 
 bench-apply: setup ## `logmesh apply` with a thousand objects on three nodes
-	$(MEASURE) interface::apply:: -- --ignored --nocapture
+	$(E2E) interface::apply:: -- --ignored --nocapture
 
 bench-fleet: setup-tests ## idle cost, failure detection and queries with 10 and 100 nodes
-	$(MEASURE) fleet:: -- --ignored --nocapture
+	$(E2E) fleet:: -- --ignored --nocapture
 
 bench-forwarders: setup-tests ## three members with 10,000 forwarders, and the costs of one forwarder
-	$(MEASURE) hosts::bench:: -- --ignored --nocapture
-	$(MEASURE) hosts::costs:: -- --ignored --nocapture
+	$(E2E) -- --ignored --nocapture hosts::bench:: hosts::costs::
 
 # BASELINE is the binary of another build or release to compare with. node/benches/incident.rs lists the PARTS.
 bench-incident: setup ## small pushes, the newest records, bursts, a slow host and refreshes (PARTS=, BASELINE=, VICTORIALOGS=)
-	$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY))) LOGMESH_BENCH_BASELINE=$(abspath $(BASELINE)) \
-		LOGMESH_BENCH_VICTORIALOGS=$(abspath $(VICTORIALOGS)) cargo bench --workspace --bench incident -- $(PARTS)
+	LOGMESH_BENCH_BASELINE=$(abspath $(BASELINE)) LOGMESH_BENCH_VICTORIALOGS=$(abspath $(VICTORIALOGS)) \
+		$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY)) cargo test,cargo bench) --workspace --bench incident -- $(PARTS)
 
 bench-page: setup-tests ## the page with ten million lines
 	$(E2E) page:: -- --ignored --nocapture
 
 bench-quiet: setup ## ten nodes with a month of few logs, against the same logs within one hour
-	$(MEASURE) quiet:: -- --ignored --nocapture
+	$(E2E) quiet:: -- --ignored --nocapture
 
 bench-rules: setup-tests ## a thousand alerting rules on three nodes that store 10 MB/s
 	$(E2E) alerts::load:: -- --ignored --nocapture
+
+figures: setup-tests $(BUILD_PACKED) ## run the benchmarks, and write their results into the manual (VICTORIALOGS=FILE; ARGS=--help)
+	@python3 -B tests/make/figures.py "$(or $(BINARY),$(TARGET)/release/logmesh)" $(if $(VICTORIALOGS),--victorialogs "$(VICTORIALOGS)") $(ARGS)

@@ -8,7 +8,7 @@ SOAKS := $(shell sed -n 's/^\(soak-[a-z0-9-]*\):.*/\1/p' tests/make/soak.mk) ben
 soak: $(SOAKS) ## run all of this group and four benchmarks, which takes hours
 
 soak-aged: setup ## upgrade, restart, heal, erase and restore a mesh with a month of data (tests/e2e/mesh/aged.rs lists its variables)
-	$(MEASURE) aged:: -- --ignored --nocapture
+	$(E2E) aged:: -- --ignored --nocapture
 
 soak-alerts: setup-tests ## kill nodes 20 times while Alertmanager and Prometheus receive alerts and samples
 	LOGMESH_TEST_ALERT_KILLS=20 $(E2E) alerts::kills:: -- --nocapture
