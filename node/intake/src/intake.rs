@@ -26,6 +26,7 @@ use logmesh_runtime::policies::retention::Classifier;
 use logmesh_runtime::shared_settings::SharedSettings;
 use logmesh_store::{Commit, CommitError, SettingChanges, Store};
 use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, timeout_at};
 
 use self::enforce::{Rules, charge_waste, enforce};
 pub use self::error::IntakeError;
@@ -50,8 +51,10 @@ pub struct Intake {
     settings: Arc<SharedSettings>,
     policies: Policies,
     state: watch::Receiver<NodeState>,
-    /// Set on a node that joins a mesh for the first time, and so does not know its rules yet.
-    first_join: Option<watch::Receiver<Join>>,
+    join: watch::Receiver<Join>,
+    /// Until when records wait for `join`. A node that joins a mesh for the first time has no such time, because it does not
+    /// know its rules yet.
+    join_deadline: Option<Instant>,
     /// Whether the node stays ready after it has left, and so must pass on the records of clients.
     is_in_pod: bool,
     metrics: Arc<Metrics>,
@@ -110,12 +113,12 @@ impl Delivery {
 }
 
 impl Intake {
-    /// Returns the intake of a node. `first_join` is `None` if the node has met others before.
+    /// Returns the intake of a node. `has_met` tells whether it has met others before this start.
     pub fn new(
         config: &Config,
         (mesh, store, limiter): (&Mesh, &Store, &Arc<Limiter>),
         (settings, policies): (&Arc<SharedSettings>, &Policies),
-        (state, first_join): (&watch::Sender<NodeState>, Option<watch::Receiver<Join>>),
+        (state, join, has_met): (&watch::Sender<NodeState>, &watch::Receiver<Join>, bool),
         metrics: &Arc<Metrics>,
     ) -> Self {
         Self {
@@ -131,7 +134,12 @@ impl Intake {
             policies: policies.clone(),
             state: state.subscribe(),
             is_in_pod: config.kubernetes_api().is_some(),
-            first_join: first_join.filter(|_| !config.own.seeds.is_empty()),
+            join: join.clone(),
+            join_deadline: match (has_met, config.own.seeds.is_empty()) {
+                (true, _) => Some(Instant::now() + RETURN_WAIT),
+                (false, true) => Some(Instant::now()),
+                (false, false) => None,
+            },
             metrics: metrics.clone(),
             forwarding: None,
         }
@@ -240,9 +248,7 @@ impl Intake {
         admitted: Admitted,
         decode: impl FnOnce(&Limits, Timestamp) -> Result<Accepted, BodyError> + Send + 'static,
     ) -> Result<Stored, IntakeError> {
-        if let Some(mut join) = self.first_join.clone() {
-            join.wait_for(|join| *join != Join::Looking).await.map(drop).map_err(|_| IntakeError::Stopping)?;
-        }
+        self.wait_for_mesh().await?;
         if let Some(forwarding) = &self.forwarding {
             forwarding.wait_for_terms().await;
             forwarding.admit(&admitted.delivery.tenant)?;
@@ -282,6 +288,21 @@ impl Intake {
         }
         let dropped = self.rules.count_drops(&tenant.name, &effects);
         Ok(Stored { accepted, dropped, copies, postponed, warnings: effects.report(&tenant, &self.metrics) })
+    }
+
+    /// Waits while this node looks for the others. After a clean stop, they call their answers complete without it until they
+    /// have heard of its start, so these answers would lack what it acknowledges earlier.
+    async fn wait_for_mesh(&self) -> Result<(), IntakeError> {
+        if *self.join.borrow() != Join::Looking {
+            return Ok(());
+        }
+        let mut join = self.join.clone();
+        let found = async { join.wait_for(|join| *join != Join::Looking).await.map(drop) };
+        let found = match self.join_deadline {
+            Some(deadline) => timeout_at(deadline, found).await.unwrap_or(Ok(())),
+            None => found.await,
+        };
+        found.map_err(|_| IntakeError::Stopping)
     }
 
     /// Returns the retention classes of a tenant. A forwarder also takes the older records that its mesh would keep.
@@ -377,6 +398,8 @@ pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + '
 
 /// Maximum size of a body that is decoded on the task of its connection, in about a third of a millisecond.
 const INLINE_BYTES_MAX: usize = 64 << 10;
+/// How long after its start a member holds back records while it looks for the others. It normally finds them within a second.
+const RETURN_WAIT: Duration = Duration::from_secs(3);
 /// Maximum pause between two attempts, so that a raised limit takes effect soon.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The pause before a leaving node stores records that no other node has taken. Its handover ends only in such a pause.

@@ -90,9 +90,9 @@ pub(super) fn assemble(components: Components) -> Assembled {
         silent_after: config.query.silent_after,
         pacer: Pacer::new(config.query.extra_scans_percent),
     };
-    let first_join = seen.borrow().names.is_empty().then(|| joined.clone());
+    let has_met = !seen.borrow().names.is_empty();
     let intake =
-        Intake::new(&config, (&mesh, &store, &limiter), (&settings, &policies), (&state, first_join), &metrics);
+        Intake::new(&config, (&mesh, &store, &limiter), (&settings, &policies), (&state, &joined, has_met), &metrics);
     let forwarding = config.is_forwarder().then(|| Arc::new(Forwarding::new(config.forward.disk_max)));
     let watched = || (state.subscribe(), deleted.clone());
     let audit = AuditTrail::start(&jobs, config.own.name.clone(), mesh.clone(), policies.clone(), watched());

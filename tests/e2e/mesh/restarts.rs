@@ -1,8 +1,10 @@
 //! The first answers of a node after a restart.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use crate::harness::{Client, NodePlan, Protocol, Record, Reply, SHORT_TIMEOUT, Weight, eventually, now_nanos};
+use crate::harness::{
+    Client, Mesh, NodePlan, Protocol, Record, Reply, SHORT_TIMEOUT, Weight, eventually, now_nanos, records,
+};
 
 #[test]
 fn a_restarted_node_answers_completely_once_it_is_ready() {
@@ -26,6 +28,22 @@ fn a_restarted_node_answers_completely_once_it_is_ready() {
         assert!(reply.is_complete(), "{}", reply.text());
         assert_eq!(reply.json()["data"]["result"][0]["value"][1], HOURS.to_string());
     }
+}
+
+/// Until the others have heard of its start, they call their answers complete without it.
+#[test]
+fn a_restarted_node_acknowledges_nothing_before_it_has_looked_for_the_others() {
+    let (_turn, mut mesh) = (Weight::Light.turn(), Mesh::start(2, &[]));
+    mesh.nodes[0].terminate();
+    mesh.nodes[1].signal("STOP");
+    let (began, client) = (Instant::now(), mesh.client(0));
+    mesh.nodes[0].start();
+    let reply = eventually(SHORT_TIMEOUT, "the node answers a push", || {
+        Protocol::LokiJson.push(&client, "early", &records(1), "").ok()
+    });
+    mesh.nodes[1].signal("CONT");
+    assert_eq!(reply.status, 204, "a node that reaches no other one accepts records");
+    assert!(began.elapsed() >= Duration::from_secs(3), "it waited only {:?}", began.elapsed());
 }
 
 #[test]

@@ -387,7 +387,8 @@ impl Load {
             self.complete.fetch_add(1, SeqCst);
             let found = reply.json()["data"]["result"][0]["value"][1].as_str().and_then(|text| text.parse().ok());
             if found.unwrap_or(0) < before {
-                self.breaks(format!("an answer called complete has {found:?} of {before} records"));
+                let (node, now) = (at % self.clients.len(), jiff::Timestamp::now());
+                self.breaks(format!("at {now}, node {node} calls {found:?} of {before} records complete"));
             }
         }
     }
