@@ -1,4 +1,7 @@
-"""Runs benchmarks with one binary, and writes what they print into the manual. Needs an idle machine, and takes hours."""
+"""Runs benchmarks with one binary, and writes what they print into the manual.
+
+Needs an idle machine, and takes one to two hours.
+"""
 
 import argparse
 import os
@@ -11,8 +14,8 @@ ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "deploy/manual/evidence/figures.md"
 HEAD = """# Figures
 
-`make figures VICTORIALOGS=FILE` writes this page. Each section has the output of one benchmark, and names its build and machine.
-[Performance](performance.md) explains the methods and the results.
+`make figures VICTORIALOGS=FILE` writes this page. Each section has the output of one benchmark, and names its build and
+machine. [Performance](performance.md) explains the methods and the results.
 
 """
 # The title of each section, and the arguments of make.
@@ -96,7 +99,8 @@ def write(title: str, text: str) -> None:
     """Replaces one section, so that an interrupted run keeps its results."""
     parts = re.split(r"(?m)^## (.*)\n\n", PAGE.read_text() if PAGE.exists() else "")
     sections = dict(zip(parts[1::2], parts[2::2], strict=True)) | {title: text}
-    PAGE.write_text(HEAD + "\n".join(f"## {name}\n\n{sections[name].strip()}\n" for name in SECTIONS if name in sections))
+    texts = [f"## {name}\n\n{sections[name].strip()}\n" for name in SECTIONS if name in sections]
+    PAGE.write_text(HEAD + "\n".join(texts))
 
 
 if __name__ == "__main__":
