@@ -208,11 +208,10 @@ fn named_journal(batches: &BTreeMap<SegmentId, SeqSet>) -> Option<JournalId> {
 ///   retires it if a copy may have been lost since its stop.
 /// - A node stops cleanly only if nothing that it should hold is damaged, and if running nodes hold all its batches and
 ///   have taken over its member table with its own clean row.
-/// - A node that had stopped cleanly, was lost or remembers no earlier start is not *established*. It acknowledges
-///   nothing until an established node has its new row, even if it restarts again in the meantime. Then it is
-///   established too. Otherwise, it could acknowledge records in isolation while the others believe that it is stopped,
-///   or do not know it. The first node of a mesh must accept records alone, so for these records "complete" holds only
-///   after it has met the others.
+/// - A node that had stopped cleanly, was lost or remembers no earlier start is not *established* until an established
+///   node has its new row. Until then, the others believe that it is stopped, or do not know it. So the proof covers the
+///   records that it acknowledges in that time only after it has met them. Its intake holds pushes back while it looks for
+///   the others. It accepts them alone if it finds none, because the mesh favours availability.
 /// - A member drops a segment that it wrote itself only after its row says that it vouches for none. It drops any segment
 ///   only if all holders are up and have just shown that they hold it.
 /// - Nodes answer a survey at different times. So a node keeps a released segment for longer than a survey takes after the
