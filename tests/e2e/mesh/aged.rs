@@ -1,8 +1,8 @@
 //! Three members with a month of data go through all routine operations, while clients push and query.
 //!
-//! Each step prints its costs when it ends. Missed limits and wrong counts fail the test only at its end, so that one run
-//! shows all of them. A step that fails or does not end skips the later steps of its size. The logs of the nodes and
-//! commands stay in tmp/aged-logs in the target directory.
+//! Each step prints a row of costs when it ends. Missed limits and wrong counts fail the test only at its end, so that
+//! one run shows all of them. A step that fails or does not end skips the later steps of its size. The logs of the nodes
+//! and commands stay in tmp/aged-logs in the target directory.
 //!
 //! | variable | default | meaning |
 //! |---|---|---|
@@ -55,12 +55,12 @@ impl Run {
             run.miss("first start", &failure);
             return run;
         }
-        println!("{:10} {}", "step", Costs::HEADING);
+        println!("\n{}", Costs::HEADING);
         for (name, step, effect) in steps::ALL.into_iter().filter(|(name, ..)| is_chosen(name)) {
             let (outcome, costs) = site.measure(name, step, effect != Effect::Changes);
-            println!("{name:10} {costs}");
+            println!("| {name} |{costs}");
             if outcome.is_ok() {
-                println!("{:10} {}", "  counts", site.check_counts(effect != Effect::Keeps));
+                eprintln!("  counts |{}", site.check_counts(effect != Effect::Keeps));
                 run.steps.push((name, costs));
             }
             site.misses.drain(..).for_each(|miss| run.miss(name, &miss));
@@ -74,11 +74,11 @@ impl Run {
 
     /// Prints the ratios to a smaller run. Returns a sentence for each step whose time has grown too much.
     fn compare(&self, smaller: &Self) -> Vec<String> {
-        println!("\n{} % against {} %\n{:10} {}", self.percent, smaller.percent, "ratio", Costs::HEADING);
+        println!("\nRatios of {} % to {} %\n\n{}", self.percent, smaller.percent, Costs::HEADING);
         let factor = GROWTH_MAX * f64::from(self.percent) / f64::from(smaller.percent);
         let mut misses = Vec::new();
         for ((name, large), (_, small)) in self.steps.iter().zip(&smaller.steps) {
-            println!("{name:10} {}", large.ratios(small));
+            println!("| {name} |{}", large.ratios(small));
             let (large, small) = (large.seconds, small.seconds);
             if large > factor * small + 1.0 {
                 misses.push(format!("{name}: {large:.1} s is more than {factor} times {small:.1} s, plus a second"));
@@ -88,7 +88,7 @@ impl Run {
     }
 
     fn miss(&mut self, step: &str, miss: &str) {
-        println!("  MISS: {miss}");
+        eprintln!("  MISS: {miss}");
         self.misses.push(format!("{step} at {} %: {miss}", self.percent));
     }
 }

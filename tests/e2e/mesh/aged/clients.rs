@@ -47,7 +47,7 @@ impl<'a> Clients<'a> {
             let result = work();
             drop((pushing, querying));
             let [pushes, queries] = [pushes, queries].map(|client| client.join().unwrap());
-            println!("  {}; {}; {} incomplete", pushes.0, queries.0, self.incomplete.load(SeqCst));
+            eprintln!("  {}; {}; {} incomplete", pushes.0, queries.0, self.incomplete.load(SeqCst));
             (result, pushes.1.into_iter().chain(queries.1).collect())
         })
     }

@@ -24,13 +24,13 @@ pub(super) struct Meter {
 }
 
 impl Costs {
-    pub(super) const HEADING: &str = "    seconds      CPU s    read MB written MB    peak MB";
+    pub(super) const HEADING: &str =
+        "| step | seconds | CPU seconds | MB read | MB written | peak MB |\n|---|--:|--:|--:|--:|--:|";
 
     /// Returns a row with each figure divided by that of `other`.
     pub(super) fn ratios(&self, other: &Self) -> String {
-        let ratio = |(own, other): (f64, f64)| {
-            if other > 0.0 { format!("{:11.1}", own / other) } else { format!("{:>11}", "-") }
-        };
+        let ratio =
+            |(own, other): (f64, f64)| if other > 0.0 { format!(" {:.1} |", own / other) } else { " - |".to_owned() };
         self.figures().into_iter().zip(other.figures()).map(ratio).collect()
     }
 
@@ -42,7 +42,7 @@ impl Costs {
 
 impl fmt::Display for Costs {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.figures().iter().try_for_each(|figure| write!(out, "{figure:11.1}"))
+        self.figures().iter().try_for_each(|figure| write!(out, " {figure:.1} |"))
     }
 }
 

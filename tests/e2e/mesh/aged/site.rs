@@ -71,7 +71,7 @@ impl Site {
             self.nodes.push(NodePlan { http, mesh, ..self.plan(name, is_old) }.start());
         }
         self.wait_all_ready()?;
-        println!("  the first start took {:.1?}", begun.elapsed());
+        eprintln!("  the first start took {:.1?}", begun.elapsed());
         Ok(())
     }
 
@@ -90,7 +90,7 @@ impl Site {
         let addresses = Vec::from_iter(self.nodes.drain(..).map(|node| (node.plan.http, node.plan.mesh)));
         fs::write(self.directory.path().join(DESCRIPTION), serde_json::to_vec(&(self.month, addresses)).unwrap())
             .unwrap();
-        println!("  writing took {:.1?}", begun.elapsed());
+        eprintln!("  writing took {:.1?}", begun.elapsed());
         Ok(())
     }
 

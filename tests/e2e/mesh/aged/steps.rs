@@ -104,7 +104,7 @@ fn idle(site: &mut Site) -> Outcome {
     for (node, before) in site.nodes.iter().zip(before) {
         let percent = 100.0 * (node.cpu_seconds() - before) / IDLE_TIME.as_secs_f64();
         let sentence = format!("{} takes {percent:.2} % of a core", node.plan.name);
-        println!("  {sentence}");
+        eprintln!("  {sentence}");
         site.misses.extend(require(percent <= IDLE_PERCENT_MAX, sentence).err());
     }
     *site.targets.lock() = targets;
@@ -186,7 +186,7 @@ fn start(site: &mut Site, at: usize) -> Outcome<Duration> {
     site.nodes[at].start();
     site.wait_ready(at)?;
     let time = begun.elapsed();
-    println!("  {} is ready after {time:.1?}", site.nodes[at].plan.name);
+    eprintln!("  {} is ready after {time:.1?}", site.nodes[at].plan.name);
     wait(|| site.statuses()).map(|_| time)
 }
 

@@ -24,7 +24,7 @@ pub(super) fn wait_within<T>(deadline: Duration, mut ask: impl FnMut() -> Outcom
             return Err(missing);
         }
         if printed.elapsed() > PROGRESS_INTERVAL {
-            println!("  {missing}");
+            eprintln!("  {missing}");
             printed = Instant::now();
         }
         std::thread::sleep((begun.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX));
