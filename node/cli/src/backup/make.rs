@@ -37,7 +37,7 @@ pub(super) struct Making<'a> {
 pub(super) struct Made {
     pub(super) stamp: Stamp,
     pub(super) manifest: Manifest,
-    /// The number of hours of which the archive has batches that the backup lacks.
+    /// The number of hours of which the archive may have batches that the backup lacks.
     pub(super) archived_hours: usize,
 }
 
@@ -127,8 +127,9 @@ impl Making<'_> {
         }
         if self.is_full {
             let held = inventory.held();
-            let is_only_archived =
-                |it: &&Entry| inventory.archived.contains_key(&hour_of(&it.name)) && !it.batches.overlaps(&held);
+            let is_only_archived = |it: &&Entry| {
+                inventory.archived.contains_key(&hour_of(&it.name)) && !it.batches.without(&held).is_empty()
+            };
             let hours: BTreeSet<_> =
                 objects.iter().filter(is_only_archived).map(|entry| hour_of(&entry.name)).collect();
             if !hours.is_empty() {
@@ -233,9 +234,11 @@ fn forgotten(previous: &Manifest, state: &Snapshot, objects: &[Entry]) -> Vec<De
     rows.filter(|row| windows.iter().any(|window| overlaps(*window, &row.range()))).cloned().collect()
 }
 
+/// The register has only numbers. A batch that a node still has may be a late one that it does not count, so only those that
+/// have left the nodes prove that the backup has an hour.
 fn hours_only_archived(inventory: &Inventory, objects: &[Entry]) -> usize {
     let mut lacking = inventory.archived.clone();
-    for (id, seqs) in batches_of(objects).iter() {
+    for (id, seqs) in batches_of(objects).without(&inventory.held()).iter() {
         lacking.entry((id.class(), id.window)).and_modify(|batches| *batches = batches.saturating_sub(seqs.len()));
     }
     lacking.values().filter(|batches| **batches > 0).count()

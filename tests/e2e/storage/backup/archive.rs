@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{count, delete, files, objects, push_hour, run_to_end};
+use super::{HOUR, count, delete, files, objects, push_hour, push_requests, run_to_end};
 use crate::harness::{LONG_TIMEOUT, Mesh, Weight, eventually, now_nanos};
 
 #[test]
@@ -35,7 +35,15 @@ fn archived_hours_come_back_in_place_or_onto_the_nodes() {
     assert!(said.contains("leaves out 2 hours that only the archive has"), "{said}");
     let said = run_to_end(node, &full).ok();
     assert!(said.contains("earlier backups have 2 hours that a full one lacks"), "{said}");
+    // Late records stay on the node, and must not pass for those that have left it.
+    fs::rename(&marker, &aside).unwrap();
+    for tenant in ["default", "shop"] {
+        push_requests(&client, tenant, "late", now - 800 * HOUR - 1_000_000, 10);
+    }
+    let said = run_to_end(node, &full).ok();
+    assert!(said.contains("leaves out 2 hours that only the archive has"), "{said}");
     drop(old);
+    fs::rename(&aside, &marker).unwrap();
 
     let (plain, same) = (Mesh::start(1, &[]), Mesh::start(1, &settings));
     let counts = |mesh: &Mesh| ["default", "shop"].map(|tenant| count(&mesh.client(0), tenant, "{app=\"web\"}"));
