@@ -17,6 +17,7 @@ SINCE_DAYS = 400
 RETURN_TIME = 20
 FINDING_TIME = 20
 EXAMPLES_MAX = 4
+VANISHED = re.compile(r"logmesh: \S+ has vanished")
 # The routes that can quote lines, each with its tenant and parameters.
 QUOTING = [
     ("/prometheus/api/v1/alerts", None, {}),
@@ -31,6 +32,8 @@ class Answer(NamedTuple):
     # The time of each line in seconds, and how often it is shown, by its word.
     words: dict
     counts: Counter
+    # The number of records in which nodes say that a collected file has vanished during a restart.
+    reports: int
 
 
 def after_step(world):
@@ -99,6 +102,8 @@ def count(world, node):
     reported = {subject for _, subject in world.reported}
     least = len(world.model.required() - reported)
     most = len(world.model.lines) - len(world.model.forbidden() - reported)
+    if counted > most:
+        counted -= ask(world, node).reports
     if not least <= counted <= most:
         world.report("count", f"a complete count of {node.name} is {counted}, not {least} to {most}", ["any"])
 
@@ -174,11 +179,12 @@ def ask(world, node, span=None):
     reply = node.request("GET", "/loki/api/v1/query_range", query)
     answer = json.loads(reply.text) if reply.status == 200 else {"data": {"result": []}}
     entries = [entry for stream in answer["data"]["result"] for entry in stream["values"]]
-    times = [(entry[1].partition("id=")[2][: traces.WORD_LETTERS], int(entry[0]) / 1e9) for entry in entries]
+    lines = [entry for entry in entries if not VANISHED.match(entry[1])]
+    times = [(entry[1].partition("id=")[2][: traces.WORD_LETTERS], int(entry[0]) / 1e9) for entry in lines]
     is_complete = reply.status == 200 and reply.headers.get("logmesh-complete") == "true"
     why = answer.get("warnings") or ("" if reply.status == 200 else reply.text)
     world.host.note(f"{node.name} answers {len(entries)} lines, {'' if is_complete else 'in'}complete {why}")
-    return Answer(is_complete, dict(times), Counter(word for word, _ in times))
+    return Answer(is_complete, dict(times), Counter(word for word, _ in times), len(entries) - len(lines))
 
 
 def describe(world, words):
