@@ -106,7 +106,8 @@ fn the_purge_of_one_window_removes_its_labels_from_the_index_of_the_day() {
     let erasure = Erasure { ids: &[id], may_cover: &|_, _| true, covers: &|_, _, _| Some(id), blanks: &|_, _| None };
     world.store.erase(&erased, &SeqSet::from_range(0..1), &erasure).unwrap();
     world.store.purge(&[(id, erased.window..=erased.window)]).unwrap();
-    assert_eq!(forms(), BTreeSet::new());
+    // The block of the dropped window stays without a header until RocksDB compacts it.
+    assert_eq!(&forms() - &BTreeSet::from([Form::Orphan]), BTreeSet::new());
 }
 
 /// Indexes twice, because the windows of a day that has lost its index wait for the next step.
