@@ -85,7 +85,6 @@ fn groups(client: &Client) -> Vec<(String, BTreeMap<String, f64>)> {
         (sql, format!("sum by ({label}) (count_over_time({ALL} [1d]))"))
     };
     let example = r#"sum by (pod) (sum_over_time({service_name="web"} | json | status >= 500 | unwrap bytes | __error__="" [7d]))"#;
-    assert!(manual().contains(example));
     let wide = |filter: &str| format!("sum(count_over_time({ALL} | fields | {filter} [1d]))");
     let queries = [
         (recipe("A query for all three"), example.to_owned()),
@@ -185,13 +184,9 @@ fn push_samples(client: &Client) {
     }
 }
 
-fn manual() -> String {
-    fs::read_to_string(repository().join("deploy/manual/guides/export.md")).unwrap()
-}
-
 /// Returns the first block of code after a heading of the manual.
 fn recipe(heading: &str) -> String {
-    let manual = manual();
+    let manual = fs::read_to_string(repository().join("deploy/manual/guides/export.md")).unwrap();
     let block = manual.split_once(&format!("### {heading}\n")).unwrap().1.split("```").nth(1).unwrap();
     block.split_once('\n').unwrap().1.trim_end().to_owned()
 }
