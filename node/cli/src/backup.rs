@@ -109,7 +109,7 @@ impl Backup {
         let (link, progress) = (&Link::open(&self.link)?, &Progress::new(self.link.quiet));
         let made = Making { link, site, progress, is_full: self.full }.run();
         let (objects, bytes, time) = progress.finish();
-        let Made { stamp, manifest, archived_hours } = made.inspect_err(|_| {
+        let Made { stamp, manifest, archived_hours, lacking_hours } = made.inspect_err(|_| {
             if objects > 0 {
                 warn(&format!(
                     "the backup has not finished; the next one continues after these {}",
@@ -122,7 +122,8 @@ impl Backup {
             let result = json!({
                 "backup": stamp.time.to_string(), "complete": is_complete, "warnings": manifest.gaps,
                 "objects": manifest.objects.len(), "bytes": manifest.bytes(), "new_objects": objects, "new_bytes": bytes,
-                "hours_only_in_archive": archived_hours, "seconds": progress.seconds(),
+                "hours_in_archive": archived_hours, "hours_only_in_archive": lacking_hours,
+                "seconds": progress.seconds(),
             });
             say(&format!("{result}\n"));
         } else if !self.link.quiet {
@@ -131,9 +132,12 @@ impl Backup {
             let [all_bytes, bytes] = [manifest.bytes(), bytes].map(human_bytes);
             let sizes = format!("{all} with {all_bytes}; {bytes} copied in {}", human_duration(time));
             say(&format!("backup {} in {} is {state}: {sizes}\n", stamp.time, site.location()));
-            if archived_hours > 0 {
-                let hours = counted(archived_hours, "hour");
+            if lacking_hours > 0 {
+                let hours = counted(lacking_hours, "hour");
                 say(&format!("It leaves out {hours} that only the archive has; back up its location, too.\n"));
+            } else if archived_hours > 0 {
+                let hours = counted(archived_hours, "archived hour");
+                say(&format!("It may lack late records of {hours}; back up the archive's location, too.\n"));
             }
         }
         manifest.gaps.iter().for_each(|gap| warn(&format!("the backup is incomplete: {}", printable(gap))));

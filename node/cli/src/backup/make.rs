@@ -37,8 +37,10 @@ pub(super) struct Making<'a> {
 pub(super) struct Made {
     pub(super) stamp: Stamp,
     pub(super) manifest: Manifest,
-    /// The number of hours of which the archive may have batches that the backup lacks.
+    /// The number of hours that have left the nodes for the archive.
     pub(super) archived_hours: usize,
+    /// The number of those of which the backup has too few batches.
+    pub(super) lacking_hours: usize,
 }
 
 impl Making<'_> {
@@ -79,7 +81,7 @@ impl Making<'_> {
         objects.retain(|entry| !gaps.is_empty() || entry.batches.overlaps(&goal) || is_archived(entry));
         objects.sort_by_key(|entry| (entry.name.window, entry.name));
         objects.dedup_by_key(|entry| entry.name);
-        let archived_hours = hours_only_archived(&inventory, &objects);
+        let (archived_hours, lacking_hours) = (inventory.archived.len(), hours_only_archived(&inventory, &objects));
         let manifest = Manifest { gaps, members: inventory.members, state, objects };
         let stamp = site.put_manifest(began, &manifest)?;
         if lock.is_none() {
@@ -92,7 +94,7 @@ impl Making<'_> {
         for failure in [repaired, tidied].into_iter().filter_map(Result::err) {
             progress.warn(&format!("the backup is saved, but the location was not repaired or cleaned up: {failure}"));
         }
-        Ok(Made { stamp, manifest, archived_hours })
+        Ok(Made { stamp, manifest, archived_hours, lacking_hours })
     }
 
     fn check_mesh(&self, previous: &Manifest, inventory: &Inventory) -> Result<(), Failure> {
@@ -235,7 +237,7 @@ fn forgotten(previous: &Manifest, state: &Snapshot, objects: &[Entry]) -> Vec<De
 }
 
 /// The register has only numbers. A batch that a node still has may be a late one that it does not count, so only those that
-/// have left the nodes prove that the backup has an hour.
+/// have left the nodes count. Even they prove nothing: the nodes may have lost one before its upload.
 fn hours_only_archived(inventory: &Inventory, objects: &[Entry]) -> usize {
     let mut lacking = inventory.archived.clone();
     for (id, seqs) in batches_of(objects).without(&inventory.held()).iter() {

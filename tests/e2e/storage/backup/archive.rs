@@ -23,8 +23,9 @@ fn archived_hours_come_back_in_place_or_onto_the_nodes() {
     let (marker, aside) = (archive.join("v1/archive-id"), directory.path().join("archive-id"));
     fs::rename(&marker, &aside).unwrap();
     [0, 800, 801].into_iter().for_each(|hour| push_hour(&client, now, hour, 10));
-    let full = format!("backup --full --to {}", directory.path().join("full").display());
-    assert!(!run_to_end(node, &full).ok().contains("lacks"));
+    let next = format!("backup --to {}", directory.path().join("full").display());
+    let full = format!("{next} --full");
+    assert!(!run_to_end(node, &full).ok().contains("lack"));
     fs::rename(&aside, &marker).unwrap();
     eventually(LONG_TIMEOUT, "the old hours leave the node, and the state in the archive lists them", || {
         let is_offloaded = client.metric("logmesh_archive_offloaded_segments_total") >= Some(2.0);
@@ -33,6 +34,9 @@ fn archived_hours_come_back_in_place_or_onto_the_nodes() {
     });
     let said = run_to_end(node, &format!("backup --to {}", place.display())).ok();
     assert!(said.contains("leaves out 2 hours that only the archive has"), "{said}");
+    // Equal numbers of batches do not prove that they are the same ones.
+    let said = run_to_end(node, &next).ok();
+    assert!(said.contains("may lack late records of 2 archived hours") && !said.contains("leaves out"), "{said}");
     let said = run_to_end(node, &full).ok();
     assert!(said.contains("earlier backups have 2 hours that a full one lacks"), "{said}");
     // Late records stay on the node, and must not pass for those that have left it.
