@@ -17,7 +17,7 @@ SINCE_DAYS = 400
 RETURN_TIME = 20
 FINDING_TIME = 20
 EXAMPLES_MAX = 4
-VANISHED = re.compile(r"logmesh: \S+ has vanished")
+VANISHED = re.compile(r"logmesh: (\S+) has vanished")
 # The routes that can quote lines, each with its tenant and parameters.
 QUOTING = [
     ("/prometheus/api/v1/alerts", None, {}),
@@ -179,12 +179,18 @@ def ask(world, node, span=None):
     reply = node.request("GET", "/loki/api/v1/query_range", query)
     answer = json.loads(reply.text) if reply.status == 200 else {"data": {"result": []}}
     entries = [entry for stream in answer["data"]["result"] for entry in stream["values"]]
-    lines = [entry for entry in entries if not VANISHED.match(entry[1])]
+    lines = [entry for entry in entries if not is_report(world, entry[1])]
     times = [(entry[1].partition("id=")[2][: traces.WORD_LETTERS], int(entry[0]) / 1e9) for entry in lines]
     is_complete = reply.status == 200 and reply.headers.get("logmesh-complete") == "true"
     why = answer.get("warnings") or ("" if reply.status == 200 else reply.text)
     world.host.note(f"{node.name} answers {len(entries)} lines, {'' if is_complete else 'in'}complete {why}")
     return Answer(is_complete, dict(times), Counter(word for word, _ in times), len(entries) - len(lines))
+
+
+def is_report(world, text):
+    """Only a node that has started after the removal of a file may say that it has vanished."""
+    found = VANISHED.match(text)
+    return found and not any(found[1] in node.removed for node in world.mesh.nodes)
 
 
 def describe(world, words):

@@ -50,12 +50,15 @@ class Node:
             **settings,
         }
         self.process, self.is_paused, self.is_forgotten = None, False, False
+        # The collected files that were removed since the last start.
+        self.removed = set()
 
     @property
     def is_up(self):
         return self.process is not None and not self.is_paused
 
     def start(self, seeds):
+        self.removed.clear()
         variables = self.settings | {"LOGMESH_SEEDS": ",".join(seed.mesh_address for seed in seeds)}
         self.process = self.host.spawn(self.number, {k: v for k, v in variables.items() if v}, self.home / "log")
 

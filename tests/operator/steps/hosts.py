@@ -113,6 +113,7 @@ def clone(world, node):
     original, copy = world.mesh.pick(node), world.mesh.new_node()
     replace(copy.data, original.snapshot)
     copy.settings["LOGMESH_NAME"] = original.name
+    original.removed.clear()
     copy.start(world.mesh.nodes)
     wait_for(lambda: copy.get("members") or copy.process.poll() is not None, WAIT)
     wait_for(lambda: checks.compare(world, copy) or checks.answers(world), WATCH_TIME)

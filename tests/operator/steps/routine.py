@@ -57,6 +57,7 @@ def collect(world, node, secret):
             line.excuse, line.only_on, line.seconds = None, node.name, shown[line.word]
     # A node that has lost its positions would read the file again, and give its lines new times.
     path.unlink()
+    node.removed.add(str(path))
 
 
 def new_line(world, seconds, retention_class, secret):
