@@ -48,6 +48,8 @@ fn restarted_and_new_nodes_name_a_member_with_a_wrong_secret_until_it_is_forgott
         wait_named(&mesh, at, &short);
         let (status, shown, _) = run_logmesh(&["status", "--check", "--node", &mesh.client(at).url("")]);
         assert!(!status.success() && shown.matches("cannot be decrypted").count() == 1, "{shown}");
+        // With one secret, two meshes would merge.
+        assert!(shown.contains("If it belongs to another mesh"), "{shown}");
     }
     tail.read_until(&mut received, SHORT_TIMEOUT, "the warning", |received| received.frame["complete"] == false);
 

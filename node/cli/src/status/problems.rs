@@ -113,8 +113,10 @@ fn own_problems(mesh: &Mesh) -> Problems {
     }
     problems.add(Topic::Away, mesh.undecryptable_sources.iter().map(|source| {
         format!(
-            "gossip from {} cannot be decrypted, because its mesh secret differs from this node's. Give both the same \
-             secret. If `logmesh invite` or `logmesh join` has saved a new secret on this host, restart this node",
+            "gossip from {} cannot be decrypted, because its mesh secret differs from this node's. If both belong to \
+             one mesh, give them the same secret. If it belongs to another mesh, which may have had a node at this \
+             address, change neither. If `logmesh invite` or `logmesh join` has saved a new secret on this host, \
+             restart this node",
             printable(source)
         )
     }));
