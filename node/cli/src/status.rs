@@ -143,6 +143,9 @@ fn show_mesh(mesh: &Mesh, paint: Paint) -> String {
     text.push_str(&balance::show(mesh));
     text.extend(mesh.archive.iter().map(archive::show));
     text.extend(mesh.forwarders.iter().map(forwarders::show));
+    if !mesh.outsiders.is_empty() {
+        text.push_str(&format!("outsiders {}\n", problems::undecryptable(&mesh.outsiders.join(", "))));
+    }
     text
 }
 

@@ -57,6 +57,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         unready_reason,
         no_peer_answers: join.cause().map(str::to_owned),
         undecryptable_sources: undecryptable_sources(app, &locked_out),
+        outsiders: outsiders(app, &locked_out),
         copies: app.settings.current().copies.into(),
         mesh_settings: settings::values(app),
         state,
@@ -204,6 +205,14 @@ fn undecryptable_sources(app: &App, locked_out: &LockedOut) -> Vec<String> {
     let own = app.gossip.undecryptable_sources();
     let reported = Vec::from_iter(locked_out.addresses().filter(|at| !own.contains(at)));
     own.iter().chain(&reported).map(ToString::to_string).collect()
+}
+
+/// Returns the sources of undecryptable gossip that are neither members nor seeds. Another mesh keeps calling the former
+/// addresses of its nodes, and this node may have received one of them.
+fn outsiders(app: &App, locked_out: &LockedOut) -> Vec<String> {
+    let seeds = app.gossip.other_seeds().into_iter().flat_map(|seed| seed.addresses);
+    let expected = Vec::from_iter(seeds.chain(locked_out.addresses()));
+    app.gossip.undecryptable_sources().iter().filter(|at| !expected.contains(at)).map(ToString::to_string).collect()
 }
 
 /// Returns the segments that this node holds or knows of.

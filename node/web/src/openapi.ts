@@ -343,8 +343,8 @@ export type Status = { alerts: Delivery; archive: Archive | null; balance: Balan
     exceeded_budgets: RetentionClass[]; expiry: Expiry; forwarders: Forwarders | null; forwarding: Forwarding | null;
     idle_rules: Record<string, number>; jobs: Job[]; kubernetes_problems: string[]; members: Member[];
     mesh_settings: Record<string, Setting>; message_versions: string; name: string; no_peer_answers: string | null;
-    node: string; policy_count: number; ready: boolean; refused: RefusedPeer[]; repair: Repair; restricted: boolean;
-    segments: SegmentTotals; state: string; store: Store; undecryptable_sources: string[];
+    node: string; outsiders: string[]; policy_count: number; ready: boolean; refused: RefusedPeer[]; repair: Repair;
+    restricted: boolean; segments: SegmentTotals; state: string; store: Store; undecryptable_sources: string[];
     unready_reason: string | null; version: string };
 export type Store = { batches: number; fsyncs: number; raw_bytes: number; sealed_raw_bytes: number;
     sealed_stored_bytes: number; table_bytes: number; tail_bytes: number; wal_bytes: number };

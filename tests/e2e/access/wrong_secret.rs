@@ -67,6 +67,30 @@ fn restarted_and_new_nodes_name_a_member_with_a_wrong_secret_until_it_is_forgott
     wait_complete(&mesh, 2);
 }
 
+#[test]
+fn gossip_of_another_mesh_is_shown_but_is_a_problem_only_if_it_comes_from_a_seed() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start(2, &[("LOGMESH_COPIES", "2")]);
+    let mut plan = mesh.plan("foreign");
+    (plan.secret_file, plan.seeds) =
+        (Some(write_secret(mesh.directory(), "other")), vec![mesh.nodes[0].plan.mesh.to_string()]);
+    let foreign = plan.start();
+    let (address, url) = (foreign.plan.mesh.to_string(), mesh.client(0).url(""));
+    let wait_check = |passes: bool, beginning: &str| {
+        eventually(SHORT_TIMEOUT, beginning, || {
+            let (status, shown, _) = run_logmesh(&["status", "--check", "--node", &url]);
+            (status.success() == passes && shown.contains(&format!("\n{beginning} gossip from {address} ")))
+                .then_some(())
+        });
+    };
+    wait_check(true, "outsiders");
+
+    mesh.nodes[0].terminate();
+    mesh.nodes[0].plan.seeds.push(address.clone());
+    mesh.nodes[0].restart();
+    wait_check(false, "-");
+}
+
 fn start_with_wrong_secret(mesh: &mut Mesh, at: usize) {
     mesh.nodes[at].plan.secret_file = Some(write_secret(mesh.directory(), "wrong-secret"));
     mesh.nodes[at].start();

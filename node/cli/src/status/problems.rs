@@ -111,15 +111,8 @@ fn own_problems(mesh: &Mesh) -> Problems {
             problems.add(Topic::Away, reason.map(|reason| format!("this node {state}: {}", printable(&reason))));
         }
     }
-    problems.add(Topic::Away, mesh.undecryptable_sources.iter().map(|source| {
-        format!(
-            "gossip from {} cannot be decrypted, because its mesh secret differs from this node's. If both belong to \
-             one mesh, give them the same secret. If it belongs to another mesh, which may have had a node at this \
-             address, change neither. If `logmesh invite` or `logmesh join` has saved a new secret on this host, \
-             restart this node",
-            printable(source)
-        )
-    }));
+    let members_or_seeds = mesh.undecryptable_sources.iter().filter(|source| !mesh.outsiders.contains(source));
+    problems.add(Topic::Away, members_or_seeds.map(|source| undecryptable(source)));
     problems.add(Topic::Disk, mesh.repair.is_scrub_overdue.then(|| {
         "the scrub is overdue: some data on this node was not checked for damage within store.scrub_period. The node \
          catches up; if this lasts, look for unreadable segments in its log, or choose a longer period"
@@ -139,6 +132,16 @@ fn own_problems(mesh: &Mesh) -> Problems {
         }
     }
     problems
+}
+
+/// Returns the sentence about gossip with another mesh secret. With one secret, two meshes would merge.
+pub(super) fn undecryptable(source: &str) -> String {
+    format!(
+        "gossip from {} cannot be decrypted, because its mesh secret differs from this node's. If both belong to one \
+         mesh, give them the same secret. If it belongs to another mesh, which may have had a node at this address, \
+         change neither. If `logmesh invite` or `logmesh join` has saved a new secret on this host, restart this node",
+        printable(source)
+    )
 }
 
 fn add_member(problems: &mut Problems, member: &Member) {
