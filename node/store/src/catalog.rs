@@ -221,7 +221,10 @@ impl Catalog {
 
     /// Frees the headers that queries have not used for some minutes.
     pub(crate) fn tidy(&self) {
-        self.state.lock().sweep(UNUSED_MAX);
+        let state = &mut *self.state.lock();
+        if state.swept.0.elapsed() > TIDY_PAUSE {
+            state.sweep(UNUSED_MAX);
+        }
     }
 }
 
@@ -414,6 +417,9 @@ fn seconds() -> u32 {
 const BLOCK_DIRECTORY_BYTES_MIN: usize = 8 << 10;
 /// A full cache replaces only headers that were not used for this long. A guess.
 const RECENT: Duration = Duration::from_secs(15);
+/// Minimum time from a sweep to the next routine one. A sweep visits all headers and labels, and keeps a full cache from
+/// replacing any for [`RECENT`].
+const TIDY_PAUSE: Duration = Duration::from_secs(60);
 /// Headers that were not used for this long are freed. A guess: dashboards refresh more often.
 pub(crate) const UNUSED_MAX: Duration = Duration::from_secs(360);
 
@@ -431,5 +437,17 @@ mod tests {
         };
         let parts = [(Kept::Other, 400), (Kept::Other, 1), (Kept::Ids, 301), (Kept::Ids, 300)];
         assert_eq!(parts.map(is_kept), [true, false, false, true]);
+    }
+
+    #[test]
+    fn tidying_sweeps_rarely_enough_for_a_full_cache_to_replace_headers() {
+        let catalog = Catalog::new(800);
+        catalog.labels.share(&[Labels::new([("pod".to_owned(), "a".to_owned())]).to_bytes().into()]).unwrap();
+        let is_swept_after = |time: Duration| {
+            catalog.state.lock().swept.0 = Instant::now() - time;
+            catalog.tidy();
+            catalog.labels.bytes() == 0
+        };
+        assert_eq!([RECENT * 2, TIDY_PAUSE * 2].map(is_swept_after), [false, true]);
     }
 }
