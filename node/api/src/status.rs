@@ -27,7 +27,7 @@ pub struct Status {
     pub no_peer_answers: Option<String>,
     /// Addresses that recently sent gossip with another mesh secret.
     pub undecryptable_sources: Vec<String>,
-    /// Those of `undecryptable_sources` that belong to no member or seed. They do not affect this mesh.
+    /// Those of `undecryptable_sources` that belong to no member or seed. Empty unless all other members are live.
     pub outsiders: Vec<String>,
     /// Number of nodes that should hold each segment.
     pub copies: u64,

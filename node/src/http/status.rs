@@ -5,8 +5,8 @@ use logmesh_alerts::silences;
 use logmesh_api::archive::Archive;
 use logmesh_api::hosts::Forwarding;
 use logmesh_api::status::{
-    Balance, CutRecords, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, NodeState, RefusedPeer, Repair,
-    Segment, SegmentTotals, ShorterRetention, Status, Store,
+    Balance, CutRecords, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, MemberState, NodeState, RefusedPeer,
+    Repair, Segment, SegmentTotals, ShorterRetention, Status, Store,
 };
 use logmesh_intake::rules::idle;
 use logmesh_protocol::id::NodeId;
@@ -57,7 +57,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         unready_reason,
         no_peer_answers: join.cause().map(str::to_owned),
         undecryptable_sources: undecryptable_sources(app, &locked_out),
-        outsiders: outsiders(app, &locked_out),
+        outsiders: outsiders(app, &locked_out, &members),
         copies: app.settings.current().copies.into(),
         mesh_settings: settings::values(app),
         state,
@@ -209,7 +209,11 @@ fn undecryptable_sources(app: &App, locked_out: &LockedOut) -> Vec<String> {
 
 /// Returns the sources of undecryptable gossip that are neither members nor seeds. Another mesh keeps calling the former
 /// addresses of its nodes, and this node may have received one of them.
-fn outsiders(app: &App, locked_out: &LockedOut) -> Vec<String> {
+fn outsiders(app: &App, locked_out: &LockedOut, members: &[Member]) -> Vec<String> {
+    // An absent member may have returned at any address, and accept records there.
+    if members.iter().any(|member| !member.own && member.state != MemberState::Live) {
+        return Vec::new();
+    }
     let seeds = app.gossip.other_seeds().into_iter().flat_map(|seed| seed.addresses);
     let expected = Vec::from_iter(seeds.chain(locked_out.addresses()));
     app.gossip.undecryptable_sources().iter().filter(|at| !expected.contains(at)).map(ToString::to_string).collect()

@@ -91,6 +91,22 @@ fn gossip_of_another_mesh_is_shown_but_is_a_problem_only_if_it_comes_from_a_seed
     wait_check(false, "-");
 }
 
+#[test]
+fn a_departed_member_with_a_wrong_secret_and_a_new_address_is_no_outsider() {
+    let _turn = Weight::Light.turn();
+    let settings = [("LOGMESH_COPIES", "2"), ("LOGMESH_STANDIN_AFTER", "2s"), ("LOGMESH_DEPART_AFTER", "10s")];
+    let mut mesh = Mesh::start(3, &settings);
+    mesh.nodes[2].terminate();
+    mesh.wait_member(0, "c", "departed");
+    mesh.nodes[2].plan.mesh = mesh.plan("moved").mesh;
+    start_with_wrong_secret(&mut mesh, 2);
+    let source = format!("gossip from {} ", mesh.nodes[2].plan.mesh);
+    let (status, shown, _) = eventually(SHORT_TIMEOUT, "the status names the source", || {
+        Some(run_logmesh(&["status", "--check", "--node", &mesh.client(0).url("")])).filter(|it| it.1.contains(&source))
+    });
+    assert!(!status.success() && shown.contains(&format!("\n- {source}")), "{shown}");
+}
+
 fn start_with_wrong_secret(mesh: &mut Mesh, at: usize) {
     mesh.nodes[at].plan.secret_file = Some(write_secret(mesh.directory(), "wrong-secret"));
     mesh.nodes[at].start();
