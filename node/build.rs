@@ -8,7 +8,7 @@ use std::process::Command;
 fn main() {
     println!("cargo::rerun-if-changed={SETTINGS}");
     // The linker would skip a library, because jemalloc has a weak definition of the same symbol.
-    for object in cc::Build::new().file(SETTINGS).compile_intermediates() {
+    for object in cc::Build::new().std(C23).file(SETTINGS).compile_intermediates() {
         println!("cargo::rustc-link-arg-bins={}", object.display());
     }
     println!("cargo::rerun-if-env-changed=LOGMESH_COMMIT");
@@ -40,3 +40,5 @@ fn git(arguments: &[&str]) -> Option<String> {
 }
 
 const SETTINGS: &str = "src/allocator.c";
+/// The name of C23 that the compiler of Debian 12 knows, too.
+const C23: &str = "gnu2x";

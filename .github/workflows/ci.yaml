@@ -17,7 +17,7 @@ jobs:
     # The tests install Debian's packages. They also create network namespaces and mount small disks, which needs
     # privileges. `--init` reaps the processes that they kill.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5

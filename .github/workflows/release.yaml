@@ -47,7 +47,7 @@ jobs:
           restore-keys: release-${{ matrix.architecture }}-
       # The binary needs the C library of its build system or a newer one, so it is built on Debian 12.
       - name: Build the package and the archive
-        run: docker run --rm --env JEMALLOC_SYS_WITH_LG_PAGE --volume "$PWD:/src" --workdir /src rust:1.95-bookworm make deb dist OUT=dist
+        run: docker run --rm --env JEMALLOC_SYS_WITH_LG_PAGE --volume "$PWD:/src" --workdir /src rust:1.100-bookworm make deb dist OUT=dist
       - name: Install the package and find a line of the journal
         timeout-minutes: 5
         run: |

@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 120
     # ci.yaml explains the options.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5

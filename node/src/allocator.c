@@ -32,14 +32,13 @@ void _ZdlPv(void *pointer) {
     _rjem_free(pointer);
 }
 
-void _ZdlPvm(void *pointer, size_t size) {
-    (void)size;
+void _ZdlPvm(void *pointer, [[maybe_unused]] size_t size) {
     _rjem_free(pointer);
 }
 
-void *_Znam(size_t size) __attribute__((alias("_Znwm")));
-void _ZdaPv(void *pointer) __attribute__((alias("_ZdlPv")));
-void _ZdaPvm(void *pointer, size_t size) __attribute__((alias("_ZdlPvm")));
+[[gnu::alias("_Znwm")]] void *_Znam(size_t size);
+[[gnu::alias("_ZdlPv")]] void _ZdaPv(void *pointer);
+[[gnu::alias("_ZdlPvm")]] void _ZdaPvm(void *pointer, size_t size);
 #endif
 
 // zstd still calls malloc. By default, glibc gives each thread an arena, up to eight for each core, and each arena keeps the memory
@@ -47,7 +46,7 @@ void _ZdaPvm(void *pointer, size_t size) __attribute__((alias("_ZdlPvm")));
 #ifdef __GLIBC__
 #include <malloc.h>
 
-__attribute__((constructor)) static void share_one_arena(void) {
+[[gnu::constructor]] static void share_one_arena() {
     mallopt(M_ARENA_MAX, 1);
 }
 #endif

@@ -124,7 +124,7 @@ fn score(seed: &[u8; 32], place: &Place) -> u64 {
     let mut block = [0; 64];
     for from in (0..usize::from(place.weight)).step_by(8) {
         output.fill(&mut block);
-        let hashes = block.chunks_exact(8).map(|hash| u64::from_le_bytes(hash.try_into().expect("8 bytes")));
+        let hashes = block.as_chunks().0.iter().map(|hash| u64::from_le_bytes(*hash));
         best = hashes.take(usize::from(place.weight) - from).fold(best, u64::max);
     }
     best

@@ -8,7 +8,7 @@ use std::time::Duration;
 use logmesh_protocol::forwarding::Resend;
 use logmesh_protocol::replica::Ticket;
 use logmesh_protocol::time::Timestamp;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde::Serialize;
 

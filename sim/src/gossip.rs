@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use logmesh_protocol::id::{Boot, NodeId};
 use logmesh_protocol::replica::{Announcement, Peer};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use self::announcements::Announcements;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use logmesh_protocol::batch::BatchFrame;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::segment::ExtentId;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use crate::hosts::slot;

@@ -8,7 +8,7 @@ use logmesh_protocol::config::Config;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::version::Versions;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::host::CrashPoint;

@@ -10,7 +10,7 @@ use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::replica::{Append, Input, Replica, Ticket, confirmed_clock};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Instant;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use self::clients::Clients;

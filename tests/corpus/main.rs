@@ -5,8 +5,6 @@
 //! Cases with some options cannot run over HTTP: `series` is a setting of the node, and a node refuses requests with
 //! `limit 0`, `step 0s` or an end before the start. [`check::UNASKED_MAX`] limits the number of these cases.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use logmesh_tests as harness;
 
 mod check;

@@ -62,7 +62,7 @@ impl ApiServer {
         }
         let certificate = CertificateDer::from_pem_file(&tls.cert).expect("it was just written");
         let key = PrivateKeyDer::from_pem_file(&tls.key).expect("it was just written");
-        let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = ServerConfig::builder_with_provider(crate::tls::provider());
         let builder = builder.with_safe_default_protocol_versions().expect("ring supports them").with_no_client_auth();
         let config = Arc::new(builder.with_single_cert(vec![certificate], key).expect("the key fits"));
         let (listener, state) = (TcpListener::bind("127.0.0.1:0").expect("a port is free"), Arc::default());

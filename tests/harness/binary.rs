@@ -43,5 +43,6 @@ fn build() -> bool {
 /// Returns a directory such as `target/debug`.
 fn profile_directory() -> PathBuf {
     let test = env::current_exe().expect("a process knows its binary");
-    test.ancestors().nth(2).expect("tests lie in the directory deps").to_owned()
+    let build = test.ancestors().find(|path| path.ends_with("build"));
+    build.and_then(Path::parent).expect("tests lie below the directory build").to_owned()
 }

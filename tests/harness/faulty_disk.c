@@ -24,7 +24,7 @@ static const char *root;
 
 #define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
 
-__attribute__((constructor)) static void load(void) {
+[[gnu::constructor]] static void load() {
     const char *path = getenv("FAULTY_DISK_CONTROL");
     root = getenv("FAULTY_DISK_ROOT");
     if (!path || !root) return;

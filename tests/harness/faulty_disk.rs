@@ -21,7 +21,7 @@ impl FaultyDisk {
         let (source, library) = (directory.join("faulty_disk.c"), directory.join("faulty_disk.so"));
         fs::write(&source, include_str!("faulty_disk.c")).expect("the source can be written");
         let mut compiler = Command::new("cc");
-        compiler.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(&source).arg("-ldl");
+        compiler.args(["-std=gnu2x", "-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(&source).arg("-ldl");
         assert!(compiler.status().expect("RocksDB's build needs cc too").success(), "faulty_disk.c compiles");
         let control_path = directory.join("faulty_disk.rules");
         fs::write(&control_path, [0; CONTROL_BYTES]).expect("the rules can be written");

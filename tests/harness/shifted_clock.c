@@ -15,7 +15,7 @@
 static long long shift_nanos;
 static int (*real_clock_gettime)(clockid_t, struct timespec *);
 
-__attribute__((constructor)) static void begin(void) {
+[[gnu::constructor]] static void begin() {
     real_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
     const char *start = getenv("SHIFTED_CLOCK_START");
     struct timespec now;

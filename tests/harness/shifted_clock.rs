@@ -21,8 +21,10 @@ fn compile() -> PathBuf {
     let library = cache_directory().join("shifted_clock.so");
     let new = library.with_extension(std::process::id().to_string());
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/harness/shifted_clock.c");
-    let status =
-        Command::new("cc").args(["-shared", "-fPIC", "-O1", source, "-ldl", "-pthread", "-o"]).arg(&new).status();
+    let status = Command::new("cc")
+        .args(["-std=gnu2x", "-shared", "-fPIC", "-O1", source, "-ldl", "-pthread", "-o"])
+        .arg(&new)
+        .status();
     assert!(status.expect("RocksDB's build needs cc too").success(), "shifted_clock.c compiles");
     fs::rename(new, &library).expect("the directory of the tests can be written");
     library

@@ -5,13 +5,18 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use ureq::tls::TlsConfig;
 
 use super::run_logmesh;
+
+#[expect(deprecated, reason = "`logmesh_runtime::tls::provider` says why")]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
 
 /// The paths of a self-signed certificate and its key.
 #[derive(Clone, Debug)]
@@ -39,7 +44,7 @@ impl Certificate {
     /// Returns the configuration of a server with this certificate.
     pub fn server(&self) -> Arc<rustls::ServerConfig> {
         let key = rustls::pki_types::PrivateKeyDer::from_pem_file(&self.key).expect("the key can be read");
-        let builder = rustls::ServerConfig::builder_with_provider(Arc::new(default_provider()));
+        let builder = rustls::ServerConfig::builder_with_provider(provider());
         let builder = builder.with_safe_default_protocol_versions().expect("ring supports them").with_no_client_auth();
         Arc::new(builder.with_single_cert(vec![self.der.clone()], key).expect("the key fits"))
     }
@@ -58,7 +63,7 @@ impl Certificate {
     ) -> StreamOwned<ClientConnection, TcpStream> {
         let mut roots = RootCertStore::empty();
         roots.add(self.der.clone()).expect("the certificate is valid");
-        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+        let builder = ClientConfig::builder_with_provider(provider());
         let builder = builder.with_safe_default_protocol_versions().expect("ring supports them");
         let mut config = builder.with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols = vec![protocol.to_vec()];
@@ -69,8 +74,7 @@ impl Certificate {
     /// Returns the configuration of an HTTP client that trusts this certificate.
     pub fn trusted(&self) -> TlsConfig {
         let roots = [ureq::tls::Certificate::from_der(&self.der).to_owned()];
-        let provider = Arc::new(default_provider());
-        TlsConfig::builder().unversioned_rustls_crypto_provider(provider).root_certs(roots.into()).build()
+        TlsConfig::builder().unversioned_rustls_crypto_provider(provider()).root_certs(roots.into()).build()
     }
 }
 

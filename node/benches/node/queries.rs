@@ -88,7 +88,7 @@ fn run(mesh: &Mesh, query: &Query) -> Run {
     let end = harness::now_nanos();
     let (start, end) = ((end - seconds * 1_000_000_000).to_string(), end.to_string());
     let mut params = vec![("start", start.as_str()), ("end", &end)];
-    params.extend(Some(("query", *text)).filter(|_| !text.is_empty()));
+    params.extend((!text.is_empty()).then_some(("query", *text)));
     timed(mesh, path, &params)
 }
 

@@ -113,9 +113,9 @@ fn short_word(bytes: &[u8]) -> u64 {
 #[inline]
 pub(crate) fn hash(bytes: &[u8], seed: u64) -> u64 {
     let mut hash = seed ^ bytes.len() as u64;
-    let mut words = bytes.chunks_exact(8);
-    for word in &mut words {
-        hash = mix(hash, u64::from_le_bytes(word.try_into().expect("chunks have eight bytes")));
+    let (words, _) = bytes.as_chunks();
+    for word in words {
+        hash = mix(hash, u64::from_le_bytes(*word));
     }
     let last = match bytes.last_chunk::<8>() {
         Some(last) => u64::from_le_bytes(*last),

@@ -221,7 +221,7 @@ fn hexadecimal_case(values: Values<'_>, digits_min: usize) -> Option<bool> {
         let is_digit = |byte: &u8| (byte.wrapping_sub(b'0') < 10) | (byte.wrapping_sub(a) < 6);
         values.joined().chunks(256).all(|chunk| chunk.iter().fold(true, |all, byte| all & is_digit(byte)))
     };
-    let upper = [b'a', b'A'].into_iter().find(|a| all_are(*a))? == b'A';
+    let upper = (*b"aA").into_iter().find(|a| all_are(*a))? == b'A';
     values.spans.iter().all(|span| span.len as usize == len).then_some(upper)
 }
 

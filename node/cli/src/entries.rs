@@ -133,5 +133,5 @@ pub(super) fn local_time(nanos: i64) -> String {
     let Ok(timestamp) = jiff::Timestamp::from_nanosecond(i128::from(nanos)) else {
         return nanos.to_string();
     };
-    timestamp.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string()
+    timestamp.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string()
 }

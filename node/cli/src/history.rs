@@ -53,7 +53,8 @@ pub(super) fn no_history() -> Failure {
 
 /// Returns a time in RFC 3339 as local time, in whole seconds.
 pub(super) fn local_time(text: &str) -> String {
-    let local = |time: jiff::Timestamp| time.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S%:z").to_string();
+    let local =
+        |time: jiff::Timestamp| time.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S%:z").to_string();
     text.parse().map_or_else(|_| printable(text), local)
 }
 

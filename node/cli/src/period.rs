@@ -48,7 +48,7 @@ pub(super) fn parse_time(typed: &str) -> Result<i64, String> {
     }
     let timestamp = typed.parse::<jiff::Timestamp>().or_else(|_| {
         let local = typed.parse::<jiff::civil::DateTime>()?;
-        local.to_zoned(TimeZone::system()).map(|zoned| zoned.timestamp())
+        local.to_zoned_datetime(TimeZone::system()).map(|zoned| zoned.timestamp())
     });
     let timestamp = timestamp.map_err(|_: jiff::Error| {
         format!("{typed:?} is not a time; write it like '2026-11-23 14:00' or 2026-11-23T14:00:00Z")

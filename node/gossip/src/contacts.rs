@@ -101,7 +101,7 @@ impl Contacts {
             .chain(self.learned.values().map(|(address, _)| address))
             .copied()
             .collect();
-        all.difference(live).copied().choose_multiple(random, count)
+        all.difference(live).copied().sample(random, count)
     }
 }
 

@@ -3,8 +3,8 @@
 //! Format of a datagram: version byte, 24 bytes of nonce, ciphertext, 16 bytes of tag. The version byte and the nonce
 //! are authenticated too.
 
-use chacha20poly1305::aead::{AeadInPlace, KeyInit};
-use chacha20poly1305::{Key, Tag, XChaCha20Poly1305, XNonce};
+use chacha20poly1305::XChaCha20Poly1305;
+use chacha20poly1305::aead::{AeadInOut, KeyInit};
 
 use crate::secret::Secret;
 
@@ -23,7 +23,7 @@ impl Cipher {
         if secrets.is_empty() {
             return None;
         }
-        let cipher = |secret: &Secret| XChaCha20Poly1305::new(Key::from_slice(&secret.datagram_key()));
+        let cipher = |secret: &Secret| XChaCha20Poly1305::new(&secret.datagram_key().into());
         Some(Self { ciphers: secrets.iter().map(cipher).collect() })
     }
 
@@ -38,7 +38,7 @@ impl Cipher {
         datagram.extend_from_slice(nonce);
         datagram.extend_from_slice(plain);
         let tag = self.ciphers[secret]
-            .encrypt_in_place_detached(XNonce::from_slice(nonce), &[VERSION], &mut datagram[HEAD_BYTES..])
+            .encrypt_inout_detached(nonce.into(), &[VERSION], datagram.split_at_mut(HEAD_BYTES).1.into())
             .expect("a datagram is shorter than the cipher's limit");
         datagram.extend_from_slice(&tag);
         datagram
@@ -50,11 +50,11 @@ impl Cipher {
             return None;
         }
         let (nonce, encrypted) = datagram[1..].split_first_chunk::<NONCE_BYTES>()?;
-        let (body, tag) = encrypted.split_at(encrypted.len() - TAG_BYTES);
+        let (body, tag) = encrypted.split_last_chunk::<TAG_BYTES>()?;
         let secret = self.ciphers.iter().position(|cipher| {
             plain.clear();
             plain.extend_from_slice(body);
-            cipher.decrypt_in_place_detached(XNonce::from_slice(nonce), &[VERSION], plain, Tag::from_slice(tag)).is_ok()
+            cipher.decrypt_inout_detached(nonce.into(), &[VERSION], plain.as_mut_slice().into(), tag.into()).is_ok()
         })?;
         Some((*nonce, secret))
     }

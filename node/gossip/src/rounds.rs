@@ -8,9 +8,9 @@ use std::time::Duration;
 use chitchat::{Chitchat, ChitchatId, Serializable};
 use logmesh_base::id::NodeId;
 use logmesh_base::pace::Pace;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
 use crate::abridge::{ABRIDGED_KEY, Form};
@@ -69,7 +69,7 @@ impl Rounds {
             hurried: 0,
             count: 0,
             began: None,
-            random: StdRng::from_os_rng(),
+            random: rand::make_rng(),
         }
     }
 
@@ -119,7 +119,7 @@ impl Rounds {
         let others = self.runs.iter().filter(|run| run.heard.is_some());
         let (live, dead): (Vec<&Run>, Vec<&Run>) = others.partition(|run| run.is_live);
         let usual = if live.is_empty() { &dead } else { &live };
-        let mut called: Vec<&Run> = usual.choose_multiple(&mut self.random, self.pace.calls).copied().collect();
+        let mut called: Vec<&Run> = usual.sample(&mut self.random, self.pace.calls).copied().collect();
         if self.random.random_range(0..=live.len()) < dead.len() {
             called.extend(dead.choose(&mut self.random));
         }

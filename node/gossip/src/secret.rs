@@ -4,8 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use data_encoding::{DecodeKind, HEXLOWER, HEXLOWER_PERMISSIVE};
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use thiserror::Error;
 
 /// The 32 secret bytes shared by all nodes of a mesh.
@@ -20,7 +20,7 @@ impl Secret {
     /// If the operating system cannot provide randomness.
     pub fn generate() -> Self {
         let mut bytes = [0; 32];
-        OsRng.try_fill_bytes(&mut bytes).expect("the operating system provides randomness");
+        SysRng.try_fill_bytes(&mut bytes).expect("the operating system provides randomness");
         Self(bytes)
     }
 

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use rand::Rng;
+use rand::RngExt;
 
 use crate::encryption::Nonce;
 
@@ -78,8 +78,8 @@ impl Session {
     /// Returns the nonce of a datagram for the session `recipient`.
     pub(crate) fn nonce_to(&self, recipient: u64, counter: u64) -> Nonce {
         let mut nonce = Nonce::default();
-        for (part, number) in nonce.chunks_exact_mut(8).zip([self.own, recipient, counter]) {
-            part.copy_from_slice(&number.to_le_bytes());
+        for (part, number) in nonce.as_chunks_mut().0.iter_mut().zip([self.own, recipient, counter]) {
+            *part = number.to_le_bytes();
         }
         nonce
     }

@@ -397,7 +397,7 @@ mod tests {
             let mut member = FaultyMember::meet(gossip.local_addr()).await;
             let before = gossip.counters().bytes_out;
             let tell = async {
-                for id in 7.. {
+                for id in 7..u64::MAX {
                     for plain in split(id, &large_syn(1_000)).unwrap() {
                         member.send(&plain).await;
                     }

@@ -15,7 +15,7 @@ use logmesh_base::pace::Pace;
 use logmesh_gossip::{Gossip, Port, Secret, Settings, Snapshot};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 

@@ -127,7 +127,7 @@ impl Framer {
     ) -> Result<Option<Bytes>, FrameError> {
         let line_feed = if encoding == encoding_rs::UTF_16LE { b"\n\0" } else { b"\0\n" };
         while !buffer.is_empty() {
-            let units = buffer[self.scanned..].chunks_exact(2).position(|unit| unit == line_feed);
+            let units = buffer[self.scanned..].as_chunks::<2>().0.iter().position(|unit| unit == line_feed);
             let end = units.map(|units| self.scanned + 2 * units + 2).or(has_ended.then_some(buffer.len()));
             if end.unwrap_or(buffer.len()) > self.bytes_max {
                 return Err(FrameError::TooLarge(self.bytes_max));

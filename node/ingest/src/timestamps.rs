@@ -307,7 +307,7 @@ impl FromStr for TimestampFormat {
             return Err(format!("it is neither auto nor one of {names} nor a pattern such as '%d/%m/%Y %H:%M:%S'"));
         }
         // Formatting a time and parsing the result detects unknown directives and patterns without a date.
-        let sample = jiff::Timestamp::UNIX_EPOCH.to_zoned(TimeZone::UTC);
+        let sample = jiff::Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC);
         let written = jiff::fmt::strtime::format(typed, &sample).map_err(|error| error.to_string())?;
         let reader = TimestampReader {
             format: Self::Pattern(typed.to_owned()),

@@ -158,6 +158,7 @@ impl Api {
                 roots.push(certificate);
             }
         }
+        #[expect(deprecated, reason = "`logmesh_runtime::tls::provider` says why")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = TlsConfig::builder().root_certs(RootCerts::from(roots)).unversioned_rustls_crypto_provider(provider);
         let config = Agent::config_builder().tls_config(tls.build()).proxy(None).http_status_as_error(false);

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use rand::RngExt;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
 use thiserror::Error;
 use tokio::sync::Notify;
 
@@ -38,7 +38,7 @@ struct Away {
 
 impl Queue {
     pub(crate) fn new(bytes_max: usize, backoff_max: Duration) -> Self {
-        let random = Mutex::new(StdRng::from_os_rng());
+        let random = Mutex::new(rand::make_rng());
         Self { state: Mutex::default(), work: Notify::new(), random, bytes_max, backoff_max }
     }
 

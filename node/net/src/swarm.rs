@@ -1,5 +1,7 @@
 //! The task that owns libp2p's swarm. It dials, admits members and closes connections that no longer respond.
 
+#![expect(unreachable_code, reason = "the derive of libp2p passes on events that cannot exist")]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;

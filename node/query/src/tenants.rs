@@ -124,7 +124,7 @@ pub(super) struct Tagger<'a> {
 impl<'a> Tagger<'a> {
     /// Creates a tagger for the streams of `tenant` in a query over `tenants`.
     pub(super) fn new(tenant: &'a str, tenants: &[String]) -> Self {
-        Self { tenant: Some(tenant).filter(|_| tenants.len() > 1), known: Mutex::default() }
+        Self { tenant: (tenants.len() > 1).then_some(tenant), known: Mutex::default() }
     }
 
     /// Calls `function` with the tagged labels, and returns its result.

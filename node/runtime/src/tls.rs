@@ -107,6 +107,9 @@ fn trust(certificates: &[CertificateDer<'static>]) -> Arc<RootCertStore> {
     Arc::new(store)
 }
 
-fn provider() -> Arc<CryptoProvider> {
+/// Returns the cryptography for TLS. Ring has no post-quantum key exchange, but libp2p links it anyway. The alternative,
+/// aws-lc, would be a second large C library to compile and to keep in memory.
+#[expect(deprecated, reason = "rustls prefers aws-lc")]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -37,8 +37,7 @@ fn forget_deleted(app: &App) -> Result<(), ApiError> {
         let has_ended = row.has_stopped || (app.config.kubernetes.forget_hosts && row.state(&watch) == State::Silent);
         row.key == CLUSTER_KEY && has_ended
     };
-    let gone =
-        app.forwarders.roster.lock().rows().filter(is_gone).cloned().choose_multiple(&mut rand::rng(), QUESTIONS_MAX);
+    let gone = app.forwarders.roster.lock().rows().filter(is_gone).cloned().sample(&mut rand::rng(), QUESTIONS_MAX);
     for row in gone {
         if cluster.lacks(row.wanted_name())? {
             let until = row.included_until().map_or("no time".to_owned(), rfc3339);

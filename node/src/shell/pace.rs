@@ -95,7 +95,7 @@ const FULL_BYTES: usize = 1 << 20;
 #[cfg(test)]
 mod tests {
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

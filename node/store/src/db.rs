@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::{ExtentId, SegmentId, Window};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{FairMutex, Mutex, RwLock};
 use rocksdb::statistics::Ticker;
 use rocksdb::{
     Cache, ColumnFamily, DB, DBPinnableSlice, Direction, IteratorMode, Options, ReadOptions, Snapshot, WriteBatch,
@@ -74,8 +74,9 @@ pub(crate) struct Db {
     pub(crate) indexing: Mutex<()>,
     pub(crate) disk: DiskGauge,
     pub(crate) counters: Counters,
-    /// Locked by every change from its first read to its write, so that only one change runs at a time.
-    pub(crate) changing: Mutex<()>,
+    /// Locked by every change from its first read to its write, so that only one change runs at a time. It is fair,
+    /// because a loop in the background would otherwise take it again before a waiting push.
+    pub(crate) changing: FairMutex<()>,
     /// Segments that [`Db::finish_drop`] must remove.
     pub(crate) dropping: Mutex<BTreeSet<SegmentId>>,
     /// The next result of `next_generation`. Starts with the current time, so that the numbers keep growing after a

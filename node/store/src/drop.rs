@@ -2,7 +2,6 @@
 
 use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::{Class, SegmentId};
-use parking_lot::MutexGuard;
 use rocksdb::WriteBatch;
 
 use crate::db::{Db, View};
@@ -40,7 +39,7 @@ impl Db {
         }
         let changing = self.changing.lock();
         let unseen = self.remove_marked(segment, GROUP_SEGMENTS_MAX)?;
-        MutexGuard::unlock_fair(changing);
+        drop(changing);
         self.delete_files(&unseen);
         Ok(())
     }

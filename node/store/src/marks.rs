@@ -250,7 +250,8 @@ fn new_among(erasures: &[Reach], purged: &[u8]) -> Vec<RangeInclusive<Window>> {
 }
 
 fn windows_of(purged: &[u8]) -> Vec<RangeInclusive<Window>> {
-    purged.chunks_exact(ENTRY_BYTES).filter_map(|entry| Some(window_of(entry)?..=window_of(&entry[4..])?)).collect()
+    let (entries, _) = purged.as_chunks::<ENTRY_BYTES>();
+    entries.iter().filter_map(|entry| Some(window_of(entry)?..=window_of(&entry[4..])?)).collect()
 }
 
 /// Returns a key after all that begin with `prefix`, which ends with a slash.

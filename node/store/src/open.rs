@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use logmesh_base::format::DiskFormat;
-use parking_lot::Mutex;
+use parking_lot::{FairMutex, Mutex};
 use rocksdb::{Cache, DB};
 
 use crate::catalog::Catalog;
@@ -104,7 +104,7 @@ fn open_database(
         coalescing: (0..settings.coalesced_at_once).map(|_| Mutex::new(())).collect(),
         indexing: Mutex::new(()),
         counters: Counters::default(),
-        changing: Mutex::new(()),
+        changing: FairMutex::new(()),
         dropping: Mutex::default(),
         generation: AtomicU64::new(started),
         packing: Mutex::default(),

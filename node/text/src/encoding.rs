@@ -41,9 +41,10 @@ pub fn utf16_of(head: &[u8]) -> Option<&'static Encoding> {
     if let Some((encoding, _)) = Encoding::for_bom(text) {
         return is_utf16(encoding).then_some(encoding);
     }
-    let units = text.chunks_exact(2).take(SAMPLE_UNITS);
+    let units = text.as_chunks::<2>().0.iter().take(SAMPLE_UNITS);
     let is_common = |zero: usize| {
-        let is_ascii = |unit: &&[u8]| unit[zero] == 0 && matches!(unit[1 - zero], b'\t' | b'\n' | b'\r' | b' '..=b'~');
+        let is_ascii =
+            |unit: &&[u8; 2]| unit[zero] == 0 && matches!(unit[1 - zero], b'\t' | b'\n' | b'\r' | b' '..=b'~');
         let ascii = units.clone().filter(is_ascii).count();
         // Even a log in Chinese has times, spaces and line ends in ASCII.
         (ascii >= 2 && ascii == units.len()) || (ascii >= 4 && 5 * ascii >= units.len())

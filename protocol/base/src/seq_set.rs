@@ -12,7 +12,7 @@ use crate::varint;
 pub struct SeqSet(Intervals);
 
 /// Most sets have one or two intervals, which need no heap memory.
-type Intervals = SmallVec<[(u32, u32); 2]>;
+type Intervals = SmallVec<(u32, u32), 2>;
 
 impl SeqSet {
     /// Returns an empty set.
@@ -22,7 +22,7 @@ impl SeqSet {
 
     /// Returns the set of all numbers in `range`.
     pub fn from_range(range: Range<u32>) -> Self {
-        if range.is_empty() { Self::new() } else { Self(Intervals::from_slice(&[(range.start, range.end)])) }
+        if range.is_empty() { Self::new() } else { Self(Intervals::from([(range.start, range.end)])) }
     }
 
     /// Adds one number. Tells whether it is new.

@@ -72,7 +72,7 @@ pub fn departures(table: &MemberTable, observed: &Observed<'_>) -> Vec<NodeId> {
     let mut departing = Vec::new();
     for row in overdue.into_iter().filter(|row| row.state.is_member()) {
         if row.weight == 0 {
-            departing.extend(Some(row.node).filter(|_| row.is_stopped() || !planted!(KilledShortLivedStay)));
+            departing.extend((row.is_stopped() || !planted!(KilledShortLivedStay)).then_some(row.node));
             continue;
         }
         let has_room = 100 * weight_then <= (weight_now - weight(row)) * (100 + u64::from(observed.room_percent));

@@ -93,7 +93,7 @@ impl Replica {
                 continue;
             }
             let compared = self.compare_segment(from, (salt, intent), has);
-            more.extend(Some(id).filter(|_| compared.has_more));
+            more.extend(compared.has_more.then_some(id));
             // A peer that wants to drop its copy may rely only on holders, because other nodes may drop theirs too. If
             // the peer is a holder itself, it does not know the newest members yet and must keep its copy.
             let is_holder = |node| self.facts().is_holder(&id, node);

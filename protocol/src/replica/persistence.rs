@@ -97,7 +97,7 @@ impl Persistence {
         let early = Recorded { mine: recorded.mine.clone(), damaged: BTreeMap::new() };
         self.writing = Some(recorded);
         self.saved.write(context, Persistent::State, digest, bytes);
-        Some(early).filter(|_| planted!(ToldBeforePersisted))
+        planted!(ToldBeforePersisted).then_some(early)
     }
 
     /// Handles the outcome of a write. After a success, returns what was recorded.

@@ -47,7 +47,7 @@ pub(super) struct Kept<'a> {
 
 /// A node, the time of its last announcement by its own clock, and its heads in order. Most nodes have at most one
 /// head.
-pub(super) type KeptHeads = (NodeId, (Option<Timestamp>, SmallVec<[(SegmentId, u32); 1]>));
+pub(super) type KeptHeads = (NodeId, (Option<Timestamp>, SmallVec<(SegmentId, u32), 1>));
 
 impl Kept<'_> {
     /// Returns the bytes of a [`State`]: the encoded fields one after the other. Maps are encoded like lists of
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!((bytes.len(), &hash[..16]), (351, "a49e35eeabc04756"));
     }
 
-    fn pairs(counts: &BTreeMap<SegmentId, u32>) -> SmallVec<[(SegmentId, u32); 1]> {
+    fn pairs(counts: &BTreeMap<SegmentId, u32>) -> SmallVec<(SegmentId, u32), 1> {
         counts.iter().map(|(segment, count)| (*segment, *count)).collect()
     }
 

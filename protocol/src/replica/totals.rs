@@ -40,7 +40,7 @@ pub(super) struct Contents {
     pub(super) is_archiving: bool,
     /// When the last batch arrived that was also on its way to other holders.
     pub(super) active_at: Option<Instant>,
-    pub(super) classes: SmallVec<[OfClass; 1]>,
+    pub(super) classes: SmallVec<OfClass, 1>,
 }
 
 /// The segments of one retention class in a window. They expire and are offloaded together.
@@ -66,7 +66,7 @@ pub(super) struct Placed {
     /// Whether a segment of this node's earlier journals is damaged, or has a holder that has not shown an equal copy.
     pub(super) has_unsettled: bool,
     /// One segment of each class, and the measured size of the extents of which this node is a holder.
-    pub(super) sealed_bytes: SmallVec<[(SegmentId, u64); 1]>,
+    pub(super) sealed_bytes: SmallVec<(SegmentId, u64), 1>,
 }
 
 impl Totals {

@@ -7,7 +7,7 @@ use logmesh_protocol::forwarding::{Holdings, Outbox, Reply, Report, Sent};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{Instant, Now, Timestamp};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Forwarders, REPORT_INTERVAL, Record};
 use crate::world::World;

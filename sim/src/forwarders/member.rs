@@ -7,7 +7,7 @@ use logmesh_protocol::forwarding::{Confirmations, Details, Fate, Receipts, Refus
 use logmesh_protocol::id::Boot;
 use logmesh_protocol::replica::{MemberState, Replica, Ticket};
 use logmesh_protocol::time::Timestamp;
-use rand::Rng;
+use rand::RngExt;
 
 use super::host::Request;
 use super::{FUTURE_MAX, Forwarders};

@@ -191,8 +191,7 @@ impl<'a> Recorder<'a> {
     }
 
     fn start_stopped_nodes(&mut self, world: &mut World) {
-        for index in 0..self.memberships.len() {
-            let (from, to) = self.memberships[index];
+        for (index, &(from, to)) in self.memberships.iter().enumerate() {
             let number = u16::try_from(index).expect("a scenario has at most NODES_MAX nodes");
             if from != Duration::MAX && to.is_none() && !world.is_up(number) {
                 world.inject(&Fault::Start { node: number });

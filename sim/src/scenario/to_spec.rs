@@ -93,7 +93,7 @@ impl Scenario {
         };
         let bursts: Vec<Load> = self.timeline.iter().filter_map(burst).collect();
         let is_idle = usual.per_node_per_1000_s == 0 || usual.nodes.is_empty();
-        Some(usual.clone()).filter(|_| !is_idle).into_iter().chain(bursts).collect()
+        (!is_idle).then_some(usual.clone()).into_iter().chain(bursts).collect()
     }
 
     /// Returns the faults that begin and end an event.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use logmesh_protocol::retention::Terms;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::Plan;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use logmesh_protocol::config::Pages;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{PAGE_SEEDS_FROM, Plan};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::Plan;
@@ -42,7 +42,7 @@ pub(super) fn add(plan: &mut Plan) {
             let ends = end_of_life(*node, count, &mut rng);
             plan.spec.timeline.extend(ends.into_iter().map(|fault| (at, fault)));
             at += Duration::from_millis(rng.random_range(1_000..20_000));
-            plan.spec.timeline.extend(Some((at, Fault::Start { node: *node })).filter(|_| at < plan.healed_at));
+            plan.spec.timeline.extend((at < plan.healed_at).then_some((at, Fault::Start { node: *node })));
             at += Duration::from_millis(rng.random_range(500..20_000));
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use logmesh_protocol::duty::TURN_TIME_MAX;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::network::nanos;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use logmesh_protocol::time::Timestamp;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::{CONVERGENCE_MAX, Outcome, STEP, heal};

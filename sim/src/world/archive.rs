@@ -10,7 +10,7 @@ use logmesh_protocol::id::{Boot, NodeId};
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::{Class, SegmentId, Window};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{ScheduledEvent, World, node, slot_of};

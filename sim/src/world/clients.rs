@@ -6,7 +6,7 @@ use std::time::Duration;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::Ticket;
 use logmesh_protocol::segment::Window;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{ScheduledEvent, World, node, slot_of};
 use crate::host::{CrashPoint, Host};

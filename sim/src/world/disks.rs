@@ -1,7 +1,7 @@
 //! Changes what disks contain: erases and corrupts them, and replaces them by images.
 
 use logmesh_protocol::member::{Mark, MemberRow};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{World, node};
 use crate::disk::Disk;

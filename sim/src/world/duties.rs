@@ -7,7 +7,7 @@ use std::time::Duration;
 use logmesh_protocol::duty::{self, Duty, Message, Output, Roster, Turn, TurnId};
 use logmesh_protocol::id::Boot;
 use logmesh_protocol::time::Instant;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::turns::TurnRecord;

@@ -17,7 +17,7 @@ use logmesh_protocol::replica::{Input, Replica};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use rand::Rng;
+use rand::RngExt;
 
 pub(super) use self::races::Races;
 use super::{ScheduledEvent, World, node, slot_of};

@@ -1,8 +1,6 @@
 //! Outsiders: nodes with another secret or other settings, and random bytes on all ports. They can neither read nor
 //! change anything in the mesh. Also tests the messages of nodes that cannot start.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};

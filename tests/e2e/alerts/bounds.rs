@@ -1,7 +1,5 @@
 //! Small rules, queries and files that stand for much memory or work: each is refused, or costs what its size warrants.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 

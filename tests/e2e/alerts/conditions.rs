@@ -1,7 +1,5 @@
 //! `logmesh alerts test`, and the conditions that LogQL cannot express: in the past, and while they run.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::collections::BTreeMap;
 use std::fs;
 

@@ -1,7 +1,5 @@
 //! The way from rules to receivers: real ones, and mocks that hang or fail.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::time::Duration;
 
 use serde_json::{Value, json};

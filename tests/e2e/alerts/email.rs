@@ -1,7 +1,5 @@
 //! Alerts by e-mail, to a real SMTP server on loopback.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

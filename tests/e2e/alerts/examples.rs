@@ -1,7 +1,5 @@
 //! The rules for Prometheus and the dashboard for Grafana in `deploy/examples`, against a real Prometheus and a real node.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::collections::BTreeSet;
 use std::fs;
 

@@ -1,7 +1,5 @@
 //! Recording rules whose samples the mesh keeps.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use logmesh_api::transfer::SNAPSHOT_PATH;
 use logmesh_runtime::snapshot::Snapshot;
 use serde_json::{Value, json};

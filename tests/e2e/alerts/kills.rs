@@ -1,7 +1,5 @@
 //! Alerts and recorded samples while the nodes of a mesh are killed in turn, with a real Alertmanager and Prometheus.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,5 @@
 //! Measures what a thousand rules cost three nodes that store 10 MB/s, and how much they slow down searches.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::fmt::Write;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{scope, sleep};

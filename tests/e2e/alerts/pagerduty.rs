@@ -1,7 +1,5 @@
 //! Alerts for PagerDuty, checked on a mock against the documentation of its Events API v2.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -1,7 +1,5 @@
 //! Rules, fields and dashboards that belong to the tokens of one selector, and rules that keep their source.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::fs;
 
 use serde_json::{Value, json};

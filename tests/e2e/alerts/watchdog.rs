@@ -1,7 +1,5 @@
 //! The alerts about the mesh itself, with one webhook and no rule.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -153,7 +151,7 @@ fn what_only_one_node_knows_is_reported_until_it_is_over() {
 /// Replaces a certificate by one that expires within two days.
 fn expire_soon(cert: &str, key: &str) {
     let (pair, mut params) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
-    let day = jiff::Zoned::now().date().tomorrow().unwrap().tomorrow().unwrap();
+    let day = jiff::ZonedDateTime::now().date().tomorrow().unwrap().tomorrow().unwrap();
     params.not_after = rcgen::date_time_ymd(day.year().into(), day.month() as u8, day.day() as u8);
     fs::write(cert, params.self_signed(&pair).unwrap().pem()).unwrap();
     fs::write(key, pair.serialize_pem()).unwrap();

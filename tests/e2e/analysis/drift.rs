@@ -1,7 +1,5 @@
 //! Saved baselines, drift in groups, `compare --check`, and their alerts.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::fs;
 
 use serde_json::{Value, json};

@@ -1,7 +1,5 @@
 //! `logmesh experiment` against real nodes.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 mod bench;
 mod bench_quality;
 

@@ -1,7 +1,5 @@
 //! `logmesh export` against real nodes: what the files contain, and what a later run changes.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 mod bench;
 mod engines;
 mod reruns;

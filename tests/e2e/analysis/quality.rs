@@ -1,7 +1,5 @@
 //! `logmesh quality`, its route, its alerts and its panel against real nodes.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use serde_json::{Value, json};
 
 use crate::access::tokens::create;

@@ -1,7 +1,5 @@
 //! `logmesh import --from-loki` copies exactly, or says why not. The source is a mock of Loki's documented API, or a node.
 
-#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
-
 mod mock;
 
 use std::process::{Command, Stdio};

@@ -1,7 +1,5 @@
 //! Members with imitated forwarders, which speak the real protocol and can say anything.
 
-#![expect(clippy::unwrap_used, reason = "this module contains only tests")]
-
 mod answers;
 mod attacks;
 mod bench;

@@ -1,8 +1,6 @@
 //! No acknowledged record is hidden, and no retried one is shown twice: on two nodes that detect different levels, before
 //! and after sealing.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 mod any_pushes;
 mod balancer;
 mod senders;

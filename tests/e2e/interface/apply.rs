@@ -1,7 +1,5 @@
 //! `logmesh apply`: files and meshes become equal, and nothing is lost by mistake.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,5 @@
 //! Changes of rules, limits, classes and settings: their previews, their history, and undoing them.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::io::Write;
 use std::process::{Command, Stdio};
 

@@ -1,7 +1,5 @@
 //! Dashboards: their files, their history, and the clients that may see and change them.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 mod grafana;
 
 use std::fs;

@@ -1,7 +1,5 @@
 //! Follows every link from the product into the manual that a node serves, and every link within it.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use logmesh_api::manual::{PATH, Topic};

@@ -1,7 +1,5 @@
 //! The OpenAPI description: it has every route under `/logmesh/v1`, and real answers fit it.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;

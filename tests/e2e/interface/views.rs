@@ -1,7 +1,5 @@
 //! Shared views: they reach all nodes, and only the clients that may see them.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use serde_json::Value;
 
 use crate::access::tokens::create;

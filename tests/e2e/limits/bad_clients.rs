@@ -1,8 +1,6 @@
 //! Clients that harm others, intentionally or not: foreign web pages, idle connections, slow uploads, clients that
 //! disconnect. The node refuses or tolerates them and still serves all other clients.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;

@@ -2,8 +2,6 @@
 //!
 //! `LOGMESH_INTAKE_MIB=1024` makes the memory test longer. The test of a full disk needs root, to mount a small tmpfs.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;

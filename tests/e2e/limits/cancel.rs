@@ -1,7 +1,5 @@
 //! Queries end on all nodes when they take too long or the client disconnects.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};

@@ -1,7 +1,5 @@
 //! Aggregations over more groups than fit into the memory of a query.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::time::Duration;
 
 use serde_json::{Value, json};

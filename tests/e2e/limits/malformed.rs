@@ -1,7 +1,5 @@
 //! Malformed requests of all kinds. Each gets the right status and a helpful message, and the node keeps running.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use crate::harness::{Client, Mesh, Reply, Weight};
 
 const RANGE: &str = "/loki/api/v1/query_range";

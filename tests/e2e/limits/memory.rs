@@ -1,7 +1,5 @@
 //! One budget of memory: a small request gets its answer or a short refusal, whatever it would expand to.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Range;

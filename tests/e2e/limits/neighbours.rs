@@ -1,7 +1,5 @@
 //! A node shares its host: searches and seals yield the cores, and overload stays within the memory that the README states.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};

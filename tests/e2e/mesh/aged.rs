@@ -12,8 +12,6 @@
 //! | `LOGMESH_AGED_WAIT_SECONDS` | 900 | the longest wait for one condition or command |
 //! | `LOGMESH_AGED_BASELINE` | 0 | 1 if the binary under test is 0.2.0, which has neither summaries nor a budget of memory |
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 mod clients;
 mod costs;
 mod month;

@@ -1,8 +1,6 @@
 //! Nodes with wrong clocks delete nothing. If a record may have been rejected only because of the clock, the client is
 //! told to send it again. `libfaketime` sets the clocks.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::path::PathBuf;
 
 use crate::harness::{

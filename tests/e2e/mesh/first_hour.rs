@@ -1,8 +1,6 @@
 //! Typical mistakes and problems in the first hour with Logmesh. Each must be visible wherever an operator looks:
 //! `/ready`, answers, `logmesh status` and `/metrics`.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 

@@ -1,8 +1,6 @@
 //! Measures meshes of 10 and of 100 real nodes with default settings: the cost of an idle node, the time until a failure
 //! shows, and the cost of a query.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::fs;
 use std::path::Path;
 use std::process::Command;

@@ -1,7 +1,5 @@
 //! Measures quiet hosts: a month of few logs against the same logs within one hour.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -3,8 +3,6 @@
 //! Each host is a root shell in its own namespaces. The commands run as they are written, with two exceptions:
 //! `setup/host.sh` stands in for `apt`, `sudo`, `systemctl` and cron, and the addresses of the page are replaced.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::fs;
 use std::io::Write;
 use std::net::IpAddr;

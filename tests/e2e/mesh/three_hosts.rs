@@ -1,8 +1,6 @@
 //! The main guarantee: three hosts act as one log store. Records pushed to one are found on each, and the loss of a
 //! host causes only a warning.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use serde_json::Value;
 
 use crate::harness::{

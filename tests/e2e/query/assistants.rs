@@ -1,7 +1,5 @@
 //! The tools for AI assistants: the official clients over both transports, and what the answers promise.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 mod answers;
 mod rights;
 

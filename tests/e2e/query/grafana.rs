@@ -1,8 +1,6 @@
 //! Replays the requests of Grafana's data source for Loki and of Logs Drilldown, as their sources of August 2026 build
 //! them. Grafana itself does not run.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 mod cluster;
 mod drilldown;
 mod explore;

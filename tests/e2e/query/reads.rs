@@ -1,8 +1,6 @@
 //! All read routes other than queries, on a mesh of three nodes with different records. Every node gives the same
 //! answer for the whole mesh, in Loki's format.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 mod cache;
 mod compare;
 mod events;

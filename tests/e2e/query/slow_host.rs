@@ -1,7 +1,5 @@
 //! A slow host does not set the pace of queries: other holders scan for it, and counts stay exact.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Command, Stdio};
 use std::thread;

@@ -1,7 +1,5 @@
 //! Searches in plain words and the stage `fields`, on real nodes, before and after the lines are sealed.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 mod cases;
 mod habits;
 mod lasting;

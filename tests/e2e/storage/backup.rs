@@ -1,7 +1,5 @@
 //! Backups and restores: a mesh is lost and comes back from a directory or a bucket, despite kills and broken files.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 mod archive;
 mod faults;
 mod mistakes;

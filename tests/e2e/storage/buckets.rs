@@ -1,7 +1,5 @@
 //! A directory and a real S3 server behave alike, also with odd names, long listings and faults.
 
-#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
-
 use std::time::Duration;
 
 use bytes::Bytes;

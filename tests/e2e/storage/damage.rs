@@ -1,8 +1,6 @@
 //! Lost and damaged data: data that one node loses is restored from the others, and no query ever returns a damaged
 //! line.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::fmt::Write;
 use std::fs;
 use std::os::unix::fs::FileExt;

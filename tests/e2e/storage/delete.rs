@@ -1,7 +1,5 @@
 //! Deletions: records deleted on one node are hidden by all, even after crashes and if they arrive later.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use serde_json::Value;
 
 use crate::harness::{

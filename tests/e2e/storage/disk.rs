@@ -1,8 +1,6 @@
 //! Disk failures while a node runs: no free file descriptors, failed reads, writes and fsyncs, slow and read-only
 //! disks. Despite these failures, the node deletes no data. It reports what it cannot do, and recovers by itself.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -1,7 +1,5 @@
 //! Erasure: the bytes of a deleted line leave every file of every node.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 mod costs;
 mod indexed;
 mod places;

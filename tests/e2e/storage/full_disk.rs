@@ -1,7 +1,5 @@
 //! An operator frees a full disk without waiting for the notice period.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use serde_json::{Value, json};
 
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_nanos};

@@ -1,7 +1,5 @@
 //! Retention classes and other policies in a mesh of real processes.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use serde_json::{Value, json};
 
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_nanos};

@@ -1,7 +1,5 @@
 //! Takes every kind of shared state through a join, a restore, an erasure, a rewind and an undo.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use logmesh_api::transfer::SNAPSHOT_PATH;
 use logmesh_protocol::codec;
 use logmesh_protocol::policy::{PolicyRow, SHARDS};

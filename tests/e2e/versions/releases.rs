@@ -10,8 +10,6 @@
 //!
 //! `make record-release RELEASE=COMMIT` adds a directory. The tests need no old binary.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 mod answers;
 mod call;
 mod facts;

@@ -130,7 +130,7 @@ impl Reader {
                 Operator::Not => follows_operator || after.first().is_some_and(|next| next.typed.starts_with('(')),
                 Operator::And | Operator::Or => is_strict,
             };
-            piece.operator = Some(operator).filter(|_| is_placed && (!is_lower || is_meant || has_field));
+            piece.operator = (is_placed && (!is_lower || is_meant || has_field)).then_some(operator);
             self.words.is_doubtful |= is_lower && piece.operator == Some(Operator::Not) && last.is_some() && !is_strict;
             let is_text = operator == Operator::Not && !is_lower && !is_placed && !after.is_empty();
             self.words.notes.extend(is_text.then_some(NOT_IS_TEXT));

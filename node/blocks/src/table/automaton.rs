@@ -70,7 +70,7 @@ impl<'a> Outcomes<'a> {
             for next in leads.map(|lead| automaton.read(state, lead)).chain([after_field]) {
                 neutral.extend((!neutral.contains(&next)).then_some(next));
             }
-            at = Some(at + 1).filter(|_| neutral.len() <= NEUTRAL_MAX)?;
+            at = (neutral.len() <= NEUTRAL_MAX).then_some(at + 1)?;
         }
         Some(Self { automaton, table, neutral, finals: [0; 2], known: Vec::new() })
     }

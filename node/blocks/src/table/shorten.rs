@@ -101,7 +101,7 @@ impl Table {
                 let Field { cells, form, .. } = &self.fields[*at];
                 let members = self.members(frames, cells, rows)?;
                 if !members.rows.is_empty() {
-                    let (selected, need) = ((&members.rows, cells.count), Some(*need).filter(|_| !is_exact));
+                    let (selected, need) = ((&members.rows, cells.count), (!is_exact).then_some(*need));
                     let reduced = match is_blank {
                         true => Coded { ends: vec![0], ..Coded::default() }.into(),
                         false => self.column(cells)?.1.reduce(frames, selected, need, *form == Form::Quoted)?,

@@ -80,6 +80,7 @@ fn client(uses_tls: bool, ca_file: Option<&Path>, uses_proxy: bool) -> Result<Cl
             }
         }
     }
+    #[expect(deprecated, reason = "`logmesh_runtime::tls::provider` says why")]
     let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")

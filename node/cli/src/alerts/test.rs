@@ -151,7 +151,7 @@ fn row(period: &Period) -> Vec<String> {
     // The other findings only repeat the labels.
     let finding = period.finding.clone().filter(|_| period.labels.contains_key("field"));
     vec![
-        fired.to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string(),
+        fired.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string(),
         period.resolved_at.as_deref().map_or("still".to_owned(), length),
         period.value.map_or("-".to_owned(), number),
         printable(&labels.chain(finding).collect::<Vec<_>>().join(" ")),

@@ -9,8 +9,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use logmesh_runtime::tls::provider;
 use rcgen::{CertificateParams, KeyPair};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
@@ -34,7 +34,7 @@ impl JoinToken {
 
     /// Returns the TLS settings of the inviting host.
     pub(super) fn server(&self) -> TlsResult<ServerConfig> {
-        let provider = Arc::new(default_provider());
+        let provider = provider();
         let verifier = WebPkiClientVerifier::builder_with_provider(self.trust(JOINING)?, provider.clone()).build()?;
         let (certificate, key) = self.identity(INVITING)?;
         let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13])?;
@@ -44,7 +44,7 @@ impl JoinToken {
     /// Returns the TLS settings of the joining host, and the name in the certificate that it expects.
     pub(super) fn client(&self) -> TlsResult<(ClientConfig, ServerName<'static>)> {
         let (certificate, key) = self.identity(JOINING)?;
-        let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        let config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])?
             .with_root_certificates(self.trust(INVITING)?)
             .with_client_auth_cert(vec![certificate], key)?;
@@ -108,7 +108,7 @@ mod tests {
         assert_eq!(handshake(other.server().unwrap(), client()).await, (false, false));
         // An attacker does not reject the server's certificate, as `logmesh join` with a wrong token would.
         let attacker = || {
-            let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+            let builder = ClientConfig::builder_with_provider(provider());
             builder
                 .with_safe_default_protocol_versions()
                 .unwrap()

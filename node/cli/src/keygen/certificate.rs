@@ -53,7 +53,7 @@ fn describe_authority(key: &KeyPair) -> Result<(CertificateParams, Date), rcgen:
 /// Returns the content of a certificate that is no authority, and the day of its expiry.
 fn describe(names: &[String], valid_days: i32) -> Result<(CertificateParams, Date), rcgen::Error> {
     // Start a day earlier, because the clocks of clients can be behind.
-    let begins = Timestamp::now().to_zoned(TimeZone::UTC).date().saturating_sub(1.day());
+    let begins = Timestamp::now().to_zoned_datetime(TimeZone::UTC).date().saturating_sub(1.day());
     let expires = begins.saturating_add(valid_days.days());
     let midnight = |date: Date| date_time_ymd(date.year().into(), date.month() as u8, date.day() as u8);
     let mut params = CertificateParams::new(names)?;

@@ -147,8 +147,7 @@ impl Files {
             reader.check(now, &mut position)?;
         }
         let reader = (!self.skips(listed)).then(|| Box::new(reader));
-        let (is_open, kind, behind_since) =
-            (reader.is_some(), Some(listed.kind).filter(|_| !listed.is_gone), Some(now));
+        let (is_open, kind, behind_since) = (reader.is_some(), (!listed.is_gone).then_some(listed.kind), Some(now));
         let known = Known { note, ..Known::new(Some(listed.job), position) };
         let previous = self.known.insert(id, Known { reader, kind, path: listed.path.clone(), behind_since, ..known });
         if previous.is_some_and(|previous| previous.state() == Some(State::Truncated)) {

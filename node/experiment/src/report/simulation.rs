@@ -1,6 +1,6 @@
 //! Simulates experiments that are looked at 30 times, and counts the verdicts. `--nocapture` shows the table of the manual.
 
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::*;

@@ -344,7 +344,7 @@ struct Free(AtomicUsize);
 
 impl Pool for Free {
     fn try_take(&self, bytes: usize) -> bool {
-        self.0.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(bytes)).is_ok()
+        self.0.try_update(Relaxed, Relaxed, |free| free.checked_sub(bytes)).is_ok()
     }
 
     fn give_back(&self, bytes: usize) {

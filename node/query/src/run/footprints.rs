@@ -98,7 +98,7 @@ impl Run<'_> {
             tests: &scan.line_tests(self.cancelled),
             condition: Some(scan.condition()),
             lines: if query.stage == Stage::Times { LineText::Lengths } else { LineText::Lines },
-            counting: Some(each_entry).filter(|_| query.stage == Stage::Entries),
+            counting: (query.stage == Stage::Entries).then_some(each_entry),
             ..RowRequest::new(query.part.range(), &matches)
         };
         if query.stage < Stage::Entries {

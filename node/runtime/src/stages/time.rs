@@ -128,7 +128,7 @@ fn read_layout(layout: &str, text: &str, zone: &TimeZone, now: Timestamp) -> Opt
         return convert(time);
     }
     let latest = now.saturating_add(Duration::from_hours(24));
-    let year = jiff::Timestamp::from_nanosecond(latest.as_nanos().into()).ok()?.to_zoned(zone.clone()).year();
+    let year = jiff::Timestamp::from_nanosecond(latest.as_nanos().into()).ok()?.to_zoned_datetime(zone.clone()).year();
     let in_year = |year| convert(read_go_time(&format!("2006|{layout}"), &format!("{year}|{text}"), zone)?);
     (year - LEAP_YEARS..=year).rev().filter_map(in_year).find(|time| *time <= latest)
 }

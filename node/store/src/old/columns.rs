@@ -147,7 +147,7 @@ mod tests {
                 let out = put(raw, *compression);
                 let lines = decoder.expand_lines(&Column::take(&mut &out[..]).unwrap(), raw.len(), *compression);
                 prop_assert_eq!(lines.as_deref(), Ok(&raw[..]));
-                kept.extend(Some((raw, lines.unwrap())).filter(|_| *keeps));
+                kept.extend(keeps.then_some((raw, lines.unwrap())));
             }
             for (raw, lines) in kept {
                 prop_assert_eq!(&lines[..], &raw[..]);

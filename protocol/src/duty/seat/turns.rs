@@ -48,7 +48,7 @@ impl Turns {
         match &self.next {
             Next::Unplanned | Next::Queued(_) => None,
             Next::Due(at) => Some(*at),
-            Next::Running(running) => Some(running.until).filter(|_| !planted!(HungTurnAwaited)),
+            Next::Running(running) => (!planted!(HungTurnAwaited)).then_some(running.until),
         }
     }
 

@@ -25,7 +25,7 @@ impl Members {
     /// Returns the heads of all nodes, to be persisted for the next start.
     pub(in crate::replica) fn heads_to_keep(&self, context: &Context) -> Vec<KeptHeads> {
         let heads = self.peers().map(|(node, peer)| {
-            let counts: SmallVec<_> = match peer.heads.counts.is_empty() {
+            let counts: SmallVec<_, _> = match peer.heads.counts.is_empty() {
                 // Without remembered heads, the announced ones need no merging. This is the usual case.
                 true => peer.counts_said(node, context).collect(),
                 false => peer.counts(node, context).into_iter().collect(),

@@ -9,7 +9,7 @@ use logmesh_protocol::query::{
     Action, BriefSurvey, Effort, KeptSurveys, LocalScan, Moves, Race, ScanOrder, Speeds, Step, Surveyed,
 };
 use logmesh_protocol::time::{Instant, TimeRange};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{Next, PATIENCE, PendingQuery, Request, Scanned};

@@ -1,7 +1,5 @@
 //! OpenID Connect with an imitated provider, for behaviour that the real one in `tests/e2e/interface/page/` does not have.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -50,7 +50,7 @@ impl Site<'_> {
         for (at, sample) in samples.iter().enumerate().filter(|(_, sample)| !sample.is_syslog()) {
             let mut file = File::create(self.file(at)).expect("the directory is ours");
             file.write_all(format!("{}\n", sample.text.trim_end()).repeat(COPIES).as_bytes()).expect("it is ours");
-            file.set_modified(self.now.into()).expect("the file is ours");
+            file.set_modified(self.now.try_into().expect("the time fits")).expect("the file is ours");
             let zone = if sample.needs_zone() { format!("timezone = '{ZONE}'") } else { String::new() };
             let own = sample.settings.as_deref().unwrap_or_default();
             settings += &format!("[[collect.jobs]]\nname = 'f{at}'\npaths = [{:?}]\n{zone}\n{own}\n", self.file(at));

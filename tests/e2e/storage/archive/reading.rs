@@ -1,7 +1,5 @@
 //! Queries of hours that only the archive has.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 mod bench;
 mod faults;
 mod sample;

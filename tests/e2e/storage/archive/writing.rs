@@ -1,7 +1,5 @@
 //! Uploads to the archive, offloading, expiry and erasure.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 mod bench;
 mod faults;
 mod recovery;

@@ -64,8 +64,7 @@ impl<'a> Text<'a> {
                 })
             }
         };
-        self.line_end =
-            self.line_end.or_else(|| [b'\n', b'\r'].into_iter().find(|end| text.contains(char::from(*end))));
+        self.line_end = self.line_end.or_else(|| (*b"\n\r").into_iter().find(|end| text.contains(char::from(*end))));
         // Files that were concatenated have a byte order mark each.
         let text = text.replace('\r', if self.line_end == Some(b'\r') { "\n" } else { "" }).replace('\u{feff}', "");
         self.decoded = Cursor::new(text.into_bytes());

@@ -152,7 +152,7 @@ fn interpolate(leaf: &Leaf, count: u64, mut nth: impl FnMut(u64) -> f64) -> f64 
 }
 
 fn lowest_bit(cell: usize) -> usize {
-    cell & cell.wrapping_neg()
+    cell.isolate_lowest_one()
 }
 
 fn counts(pane: &Summary) -> &[(f64, u64)] {

@@ -14,7 +14,7 @@ pub(super) fn any_decoding(bytes: &[u8], test: impl Fn(&[u8]) -> bool) -> bool {
         if test(form) {
             return true;
         }
-        let [path, query] = [b'+', b' '].map(|plus| without_url_escapes(form, plus));
+        let [path, query] = b"+ ".map(|plus| without_url_escapes(form, plus));
         let inner = [without_backslashes(form), without_numbers(form), path, query, from_latin1(form)];
         for inner in inner.into_iter().flatten().map(Cow::Owned) {
             if forms.len() < FORMS_MAX && !forms.contains(&inner) {

@@ -18,7 +18,7 @@ use proptest::sample::select;
 use proptest::test_runner::Config;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{Record, SELECTORS, STREAMS, append, compare_times, open_store, segment};
 

@@ -15,7 +15,7 @@ use proptest::sample::select;
 use proptest::test_runner::Config;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{Record, SELECTORS, STREAMS, append, compare_times, open_store, segment};
 
@@ -72,7 +72,7 @@ fn time(nth: u64) -> logmesh_protocol::time::Timestamp {
 /// Returns wrapped lines. In some cases, one stream or a few lines have another wrapper.
 fn records(seed: u64) -> Vec<Record> {
     let random = &mut StdRng::seed_from_u64(seed);
-    let texts = Vec::from_iter(TEXTS.choose_multiple(random, 5));
+    let texts = Vec::from_iter(TEXTS.sample(random, 5));
     let (usual, odd) = (WRAPPERS[..4].choose(random).unwrap(), WRAPPERS.choose(random).unwrap());
     let (oddity, odd_stream) = (*[0.0, 0.0, 0.0, 0.01].choose(random).unwrap(), random.random_range(0..2 * STREAMS));
     let name = *["id", "id", "id", "status", "log"].choose(random).unwrap();

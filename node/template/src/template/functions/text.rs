@@ -65,7 +65,7 @@ pub(super) fn b64dec<'a>(_: &mut Scope<'a, '_>, values: Arguments<'_, 'a>) -> Ca
     let encoded: String = values.text(0)?.chars().filter(|c| !matches!(c, '\n' | '\r')).collect();
     let bytes = LENIENT.decode(&encoded).map_err(|error| {
         let at = match error {
-            DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol(at, _) => at,
+            DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol { offset: at, .. } => at,
             DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => encoded.len() / 4 * 4,
         };
         CallError::Calling(format!("illegal base64 data at input byte {at}"))
