@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs missing packages for building Logmesh and running the demo, on Debian, Ubuntu and similar systems. Does not
-# install Rust. With the argument `tests`, also installs what `make test-all` needs; with `web`, `lint` or `bench`, what `make web`, `make lint-scripts` or `make bench` needs.
+# install Rust, Python, Node.js, Java, Maven or Go. With the argument `tests`, also installs what `make test-all` needs; with `web`, `lint` or `bench`, what `make web`, `make lint-scripts` or `make bench` needs.
 # `deb`, `image` and `package-tests` add the tools that build and test the packages; `example-tests`, those that run the examples.
 # `kubernetes-lint` and `kubernetes-tests` add those of `make lint-kubernetes` and `make soak-kubernetes`.
 # Never removes a package. Programs that conflict with others, such as syslog daemons, belong in tests/harness/installed.rs, which only unpacks them.
@@ -17,16 +17,34 @@ need_server() { # need_server NAME, for a command, package and service of the sa
     command -v "$1" >/dev/null || { missing+=("$1") && servers+=("$1"); }
 }
 
+# Debian's versions of these languages are too old, so users install them.
+outdated=()
+require() { # require NAME VERSION COMMAND..., where the first number that the command prints is its version
+    local found
+    found=$("${@:3}" 2>/dev/null | grep -oP '(^|[ ov])\K[0-9]+(\.[0-9]+)*' | sed -n 1p) || found=
+    [[ $found ]] && printf '%s\n' "$2" "$found" | sort --check=quiet --version-sort || outdated+=("$1 $2 or later (found: ${found:-none})")
+}
+
+case ${1:-} in tests | web | lint | format-tests) require Node.js 26 node --version ;; esac
+case ${1:-} in tests | lint | bench | kubernetes-* | package-tests | format-tests)
+    require "Python" "$(<"$(dirname "$0")/../.python-version")" python3 -c 'import ensurepip, sys; print(sys.version)' ;;
+esac
+case ${1:-} in spark | format-tests) require Java 25 java --version ;; esac
+if [[ ${1:-} == format-tests ]]; then
+    require Maven 3.10 mvn --batch-mode --version
+    PATH=$PATH:/usr/local/go/bin require Go 1.27 go version
+fi
+if ((${#outdated[@]})); then
+    printf 'Install %s, then run make again.\n' "${outdated[@]}" >&2
+    exit 1
+fi
+
 need c++ build-essential
 need clang clang
 need ccache ccache
 need curl curl
-if [[ ${1:-} == tests || ${1:-} == web || ${1:-} == lint ]]; then
-    need node nodejs
-    need npm npm
-fi
 if [[ ${1:-} == tests ]]; then
-    echo "These tests need Node.js, Python, Chromium, Prometheus and further system packages; missing ones are listed below."
+    echo "These tests need Chromium, Prometheus and further system packages; missing ones are listed below."
     echo "They download into the target directory: rsyslog and syslog-ng with apt, DuckDB, and the packages of npm and PyPI"
     echo "that tests/harness/pins/ and deploy/examples/ranking/requirements.txt list."
     need ip iproute2
@@ -37,8 +55,6 @@ if [[ ${1:-} == tests ]]; then
     need logrotate logrotate
     need conmon conmon
     need faketime faketime
-    # tests/e2e/ingest/clients.rs installs Python clients in a virtual environment.
-    python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     # The tests of the page take a third less time with this build, which Ubuntu lacks.
     if grep -qsx ID=debian /etc/os-release; then need chromium-headless-shell chromium-headless-shell; else need chromium chromium; fi
     need_server prometheus
@@ -47,13 +63,6 @@ fi
 if [[ ${1:-} == lint ]]; then
     need git git
     need shellcheck shellcheck
-    python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
-fi
-if [[ ${1:-} == bench || ${1:-} == kubernetes-lint ]]; then
-    python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
-fi
-if [[ ${1:-} == spark ]]; then
-    need java default-jre-headless
 fi
 if [[ ${1:-} == deb ]]; then
     need dpkg-shlibdeps dpkg-dev
@@ -68,7 +77,6 @@ if [[ ${1:-} == package-tests ]]; then
     need ip iproute2
     need iptables iptables
     need pgrep procps
-    python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     need podman podman
     need runc runc
     need shellcheck shellcheck
@@ -90,7 +98,6 @@ if [[ ${1:-} == kubernetes-tests ]]; then
     need openssl openssl
     need pgrep procps
     need podman podman
-    need python3 python3
     need runc runc
 fi
 # `make soak-formats` runs these programs. Debian also starts the servers as services, so prefer a container.
@@ -102,9 +109,6 @@ if [[ ${1:-} == format-tests ]]; then
     need /usr/sbin/sshd openssh-server
     need redis-server redis-server
     compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
-    need javac default-jdk-headless
-    need mvn maven
-    need go golang-go
     need ruby ruby
     need php php-cli
     [[ -d /usr/share/php/Monolog ]] || missing+=(php-monolog)

@@ -43,7 +43,7 @@ check() {
 # Runs tsc. It also reports the exempt files that a new file imports, so those findings are removed.
 typescript() {
     local output
-    output=$(tsc --noEmit --strict --allowJs --checkJs --skipLibCheck --pretty false --target es2022 --module esnext \
+    output=$(tsc --noEmit --strict --allowJs --checkJs --skipLibCheck --pretty false --target es2025 --module esnext \
         --moduleResolution bundler --jsx preserve --typeRoots "$here/node_modules/@types" --types node "${@:2}") && return
     [[ $output == *"error TS"* ]] || return
     ! awk -F '(' 'NR == FNR { exempt[$0]; next } /^[^ ]/ { shown = !($1 in exempt) } shown' "$here/exempt.txt" - \

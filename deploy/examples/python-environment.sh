@@ -13,8 +13,8 @@ else
 fi
 
 if ! cmp -s "$requirements" "$environment/installed"; then
-    if ! python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
-        echo "This example needs Python 3.11 or later with venv. On Debian and Ubuntu, install python3-venv." >&2
+    if ! python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 14))' 2>/dev/null; then
+        echo "This example needs Python 3.14 or later with venv." >&2
         exit 1
     fi
     echo "Installing Python packages in $environment" >&2

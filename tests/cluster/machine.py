@@ -17,7 +17,7 @@ NAMESPACES = ["--net", "--mount", "--uts", "--ipc", "--pid"]
 
 
 class Machine:
-    def __init__(self, name: str, directory: Path, first: "Machine | None" = None) -> None:
+    def __init__(self, name: str, directory: Path, first: Machine | None = None) -> None:
         """Starts a machine that has the users of the first one. It finds further programs in bin/ of the directory."""
         self.name, self.directory = name, directory
         self.daemons: dict[str, subprocess.Popen[bytes]] = {}

@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from subprocess import PIPE, Popen
-from typing import TypeVar
 
 ROOT = Path(__file__).resolve().parents[2]
 CHART = ROOT / "deploy/helm/logmesh"
@@ -32,8 +31,6 @@ SERVERS = {
 }
 # The longest wait for a command or a condition.
 PATIENCE_SECONDS = 300
-
-T = TypeVar("T")
 
 
 class Failure(Exception):
@@ -80,7 +77,7 @@ def run(*command: object, stdin: str = "", **variables: str) -> str:
     return result.stdout
 
 
-def until(what: str, condition: Callable[[], T | None], seconds: float = 120) -> T:
+def until[T](what: str, condition: Callable[[], T | None], seconds: float = 120) -> T:
     """Returns the first true result of a condition. It may raise a Failure meanwhile."""
     deadline = time.monotonic() + seconds
     while True:

@@ -20,7 +20,7 @@ pub fn pip(name: &str, packages: &[&str]) -> PathBuf {
     let directory = install(name, packages, |directory| {
         run_installer(
             Command::new("python3").args(["-m", "venv", "--clear"]).arg(directory),
-            "install python3-venv (deploy/setup.sh tests)",
+            "install Python with venv; deploy/setup.sh tests checks its version",
         );
         let pip = ["-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check"];
         let mut python = Command::new(directory.join("bin/python"));
@@ -40,7 +40,7 @@ pub fn node() -> PathBuf {
         let npm = ["ci", "--ignore-scripts", "--loglevel=error", "--no-audit", "--no-fund"];
         run_installer(
             Command::new("npm").args(npm).current_dir(directory),
-            "install nodejs and npm (deploy/setup.sh tests); is the npm registry, or npm's configured mirror, reachable?",
+            "install Node.js with npm; is the npm registry, or npm's configured mirror, reachable?",
         );
     })
 }

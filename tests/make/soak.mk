@@ -27,23 +27,23 @@ soak-examples: $(if $(BINARY),,build) ## run the examples for Docker's log drive
 STATISTICS := $(TARGET)/tmp/statistics
 soak-experiment: setup-tests ## check the tables for experiments against SciPy and statsmodels, and print simulated verdicts
 	python3 -m venv $(STATISTICS)
-	$(STATISTICS)/bin/pip install --quiet --no-compile numpy==2.4.6 scipy==1.17.1 statsmodels==0.15.0
+	$(STATISTICS)/bin/pip install --quiet --no-compile numpy==2.6.0 scipy==1.18.1 statsmodels==0.15.0
 	$(STATISTICS)/bin/python -B node/experiment/tests/reference.py node/experiment/tests/reference.jsonl
 	cargo test -p logmesh-experiment --lib -- --nocapture
 
 soak-quality: setup-tests ## check the reference for the quality of models against scikit-learn and Fairlearn
 	python3 -m venv $(STATISTICS)
-	$(STATISTICS)/bin/pip install --quiet --no-compile numpy==2.4.6 scikit-learn==1.9.1 fairlearn==0.15.0
+	$(STATISTICS)/bin/pip install --quiet --no-compile numpy==2.6.0 scikit-learn==1.10.0 fairlearn==0.16.0
 	$(STATISTICS)/bin/python -B tests/e2e/analysis/quality/reference.py | diff - tests/e2e/analysis/quality/reference.jsonl
 
-soak-export: setup-tests ## read an export with Spark and ClickHouse from PyPI (needs Java 17 or later)
-	@command -v java >/dev/null || bash deploy/setup.sh format-tests
+soak-export: setup-tests ## read an export with Spark and ClickHouse from PyPI (needs Java 25)
+	@bash deploy/setup.sh spark
 	$(E2E_DEBUG) export::engines:: -- --ignored
 
 soak-fleet: setup-tests ## replace hosts under load (needs root; LOGMESH_FLEET_NODES=50, LOGMESH_FLEET_MINUTES=20)
 	$(E2E) churn:: -- --ignored --nocapture
 
-soak-formats: setup-tests ## run the real programs of deploy/manual/reference/formats.md (needs root, and Go 1.21 or later)
+soak-formats: setup-tests ## run the real programs of deploy/manual/reference/formats.md (needs root, Go 1.27, Java 25 and Maven 3.10)
 	@bash deploy/setup.sh format-tests
 	$(E2E_DEBUG) formats:: -- --ignored
 
@@ -117,8 +117,8 @@ soak-tls: setup-tests ## wait for the limits on slow clients, and measure the co
 soak-tokens: setup-tests ## measure whether the time of a check reveals a token
 	$(E2E) tokens:: -- --ignored --nocapture
 
-soak-training: $(BUILD_TESTED) ## build one training set with DuckDB, Spark and Feast (needs Java 17 or later)
-	@command -v java >/dev/null || bash deploy/setup.sh spark
+soak-training: $(BUILD_TESTED) ## build one training set with DuckDB, Spark and Feast (needs Java 25)
+	@bash deploy/setup.sh spark
 	python=$$(bash deploy/examples/python-environment.sh training-set) && \
 		"$$python" -B tests/models/training_sets.py "$(TESTED)" duckdb spark feast
 

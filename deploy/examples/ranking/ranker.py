@@ -48,7 +48,7 @@ class Estimate:
     high: float
 
     @classmethod
-    def of_mean(cls, values: Sequence[float]) -> "Estimate":
+    def of_mean(cls, values: Sequence[float]) -> Estimate:
         mean, margin = statistics.fmean(values), 1.96 * statistics.stdev(values) / math.sqrt(len(values))
         return cls(mean, mean - margin, mean + margin)
 

@@ -2,7 +2,7 @@
 
 Fails if answers differ or a system refuses a query, but not if a target is missed. Each file in kinds/ names a kind of
 `logmesh generate` and has its queries; cases.py describes the keys. With --logs, the logs are files instead.
-Needs Linux and Python 3.11.
+Needs Linux and Python 3.14.
 """
 
 import argparse

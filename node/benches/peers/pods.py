@@ -1,7 +1,7 @@
 """Stores the logs of 3,000 pods in one node and in its peers, and asks the questions of pods.toml, warm and cold.
 
 The logs are streamed, so that their size is limited only by the stores. Fails if answers differ, but not if a target is
-missed. Needs Linux and Python 3.11.
+missed. Needs Linux and Python 3.14.
 """
 
 import argparse
@@ -194,7 +194,7 @@ def compare(binary: Path, logs: Cluster, starts: dict[str, Callable[[], Server]]
                 compare_words(systems[0], logs, query, table)
         add_peak(table, logs, "asking", systems[0].peak_bytes())
     library, source = logs.directory.resolve() / "slow_reads.so", Path(__file__).with_name("slow_reads.c")
-    subprocess.run(["cc", "-shared", "-fPIC", "-Wall", "-Werror", "-o", library, source], check=True)
+    subprocess.run(["cc", "-std=gnu2x", "-shared", "-fPIC", "-Wall", "-Werror", "-o", library, source], check=True)
     for target, query in questions:
         timings = {name: ask_cold(start, logs, query, table) for name, start in starts.items()}
         add_row(table, f"{logs.directory.name}, cold", target, query, timings)

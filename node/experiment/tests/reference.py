@@ -45,7 +45,7 @@ def agree(one: object, other: object) -> bool:
     if isinstance(one, dict) and isinstance(other, dict):
         return agree(list(one), list(other)) and agree(list(one.values()), list(other.values()))
     if isinstance(one, list) and isinstance(other, list):
-        return len(one) == len(other) and all(map(agree, one, other))
+        return len(one) == len(other) and all(map(agree, one, other, strict=True))
     if isinstance(one, float) and isinstance(other, float):
         return math.isclose(one, other, rel_tol=1e-6)
     return one == other

@@ -1,7 +1,5 @@
 //! The logs of applications with language models: long prompts on their whole path, and the recipe of the manual.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -239,7 +237,7 @@ const JSON: (&str, &str) = ("content-type", "application/json");
 /// The instrumentation needs `httpx`, which the client no longer brings, and fails with later versions of its utilities.
 const OPENAI: &[&str] = &[
     "httpx==0.29.0",
-    "openai==3.76.1",
+    "openai==3.79.0",
     "opentelemetry-exporter-otlp-proto-http==1.46.2",
     "opentelemetry-instrumentation-openai-v2==2.4b0",
     "opentelemetry-sdk==1.46.2",

@@ -193,6 +193,6 @@ fn recipe(heading: &str) -> String {
 
 pub(super) const DUCKDB: Engine = Engine("DuckDB", "duckdb==2.0.1");
 const SPARK: Engine = Engine("Spark", "pyspark==4.3.0");
-const CLICKHOUSE: Engine = Engine("ClickHouse", "chdb==4.5.1");
+const CLICKHOUSE: Engine = Engine("ClickHouse", "chdb==4.6.0");
 const ALL: &str = r#"{service_name=~".+"}"#;
 const TENANTS: &str = "default|007";

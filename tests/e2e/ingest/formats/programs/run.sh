@@ -9,11 +9,11 @@ here=$(dirname "$(realpath "$0")")
 install_libraries() {
     cp "$here"/{loggers.*,Loggers.java,pom.xml,log*.xml} .
     [[ -x python/bin/python ]] || python3 -m venv python
-    python/bin/python -m pip install --quiet --no-compile --disable-pip-version-check loguru==0.7.3 structlog==25.4.0
-    npm install --ignore-scripts --silent --no-audit --no-fund --no-package-lock --prefix . pino@10.4.0 winston@3.19.0 bunyan@1.8.15 --omit=optional
+    python/bin/python -m pip install --quiet --no-compile --disable-pip-version-check loguru==0.8.0 structlog==26.1.0
+    npm install --ignore-scripts --silent --no-audit --no-fund --no-package-lock --prefix . pino@10.4.0 winston@3.19.0 bunyan@2.0.5 --omit=optional
     [[ -d jars ]] || mvn --quiet --batch-mode dependency:copy-dependencies -DoutputDirectory=jars
     [[ -f go.mod ]] || go mod init shop
-    go get go.uber.org/zap@v1.27.0 k8s.io/klog/v2@v2.130.1 github.com/sirupsen/logrus@v1.9.3 github.com/rs/zerolog@v1.34.0
+    go get go.uber.org/zap@v1.28.0 k8s.io/klog/v2@v2.140.0 github.com/sirupsen/logrus@v1.10.3 github.com/rs/zerolog@v1.36.0
     go build -mod=mod -trimpath -o go-loggers loggers.go
 }
 
