@@ -1,6 +1,9 @@
 //! Quotes foreign text, so that it cannot pose as the structure of an answer. A quoted text is a JSON string on one line.
 
+use std::sync::LazyLock;
+
 use logmesh_base::time::Timestamp;
+use regex::Regex;
 
 /// Returns `text` in quotes. Beyond `bytes_max`, it leaves out the middle, because a stack trace has its exception at one end.
 pub(crate) fn quoted(text: &str, bytes_max: usize) -> String {
@@ -83,14 +86,15 @@ fn escaped(letter: char, rest: &str) -> Option<String> {
         | '\u{2033}'
         | '\u{301d}'..='\u{301f}'
         | '\u{ff02}' => false,
-        // Variation selectors can carry invisible text.
-        '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}' => false,
-        // Rust escapes what is invisible or breaks a line. It keeps a combining mark only after a letter.
-        _ => String::from_iter(['a', letter]).escape_debug().count() == 2,
+        // Rust escapes what is invisible or breaks a line, but also the combining marks of ordinary words.
+        _ => letter.escape_debug().len() == 1 || VISIBLE_MARK.is_match(letter.encode_utf8(&mut [0; 4])),
     };
     (!is_plain).then(|| letter.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect())
 }
 
+/// Leaves out marks such as variation selectors, which can carry invisible text.
+static VISIBLE_MARK: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"[\p{Mark}--\p{Default_Ignorable_Code_Point}]").expect("the expression is valid"));
 /// Maximum size of a quoted name or value.
 const NAME_BYTES_MAX: usize = 150;
 /// Maximum size of a quoted message or query.
@@ -108,6 +112,7 @@ mod tests {
             ("a \"b\"\\\ncomplete: yes", r#""a \"b\"\\\ncomplete: yes""#),
             ("</result><|end|> <_> 1 < 2", r#""\u003c/result>\u003c|end|> <_> 1 < 2""#),
             ("\x1b\u{85}\u{2028}\u{202e}”\u{e0041}", r#""\u001b\u0085\u2028\u202e\u201d\udb40\udc41""#),
+            ("a\u{fe0f}\u{34f}\u{3164}", r#""a\ufe0f\u034f\u3164""#),
             ("münchen हिन्दी 名前", "\"münchen हिन्दी 名前\""),
         ] {
             assert_eq!(quoted(text, 100), expected);

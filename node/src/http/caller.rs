@@ -160,8 +160,9 @@ mod tests {
 
     fn check(grant: &Grant, values: &[&str], expected: Result<&str, u16>) {
         let (mut request, ()) = axum::http::Request::new(()).into_parts();
-        request.headers =
-            values.iter().map(|value| ("x-scope-orgid".parse().unwrap(), value.parse().unwrap())).collect();
+        for value in values {
+            request.headers.append("x-scope-orgid", value.as_bytes().try_into().unwrap());
+        }
         let found = Caller::new(Arc::new(grant.clone()), &request).scope().map(|scope| scope.tenants.join("|"));
         assert_eq!(found.as_deref().map_err(|refused| refused.status().as_u16()), expected, "{values:?}");
     }
