@@ -37,9 +37,10 @@ def log_with(handler):
 
 def otlp(port, authority=None):
     import grpc
-    from opentelemetry.exporter.otlp.proto.grpc._log_exporter import OTLPLogExporter
-    from opentelemetry.sdk._logs import LoggerProvider, LoggingHandler
-    from opentelemetry.sdk._logs.export import BatchLogRecordProcessor
+    from opentelemetry.exporter.otlp.proto.grpc.log_exporter import OTLPLogExporter
+    from opentelemetry.instrumentation.logging.handler import LoggingHandler
+    from opentelemetry.sdk.logs import LoggerProvider
+    from opentelemetry.sdk.logs.export import BatchLogRecordProcessor
 
     class Exporter(OTLPLogExporter):
         def export(self, batch):
@@ -54,7 +55,7 @@ def otlp(port, authority=None):
         f"localhost:{port}", not authority, credentials, timeout=100, compression=compression, channel_options=options
     )
     provider = LoggerProvider()
-    provider.add_log_record_processor(BatchLogRecordProcessor(exporter, 20, max_queue_size=10**6))
+    provider.add_log_record_processor(BatchLogRecordProcessor(exporter, schedule_delay_millis=20, max_queue_size=10**6))
     log_with(LoggingHandler(logger_provider=provider))
 
 
