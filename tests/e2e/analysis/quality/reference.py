@@ -88,7 +88,8 @@ def gaps_and_calibration(cases: list[Case]) -> Numbers:
         "false_negative_rate": fair.false_negative_rate_difference(truth, chosen, sensitive_features=groups),
     }
     numbers = {f"metrics/{name}_gap/value": gap for name, gap in gaps.items()}
-    for at, (positives, score) in enumerate(zip(*calibration_curve(truth, risk, n_bins=10), strict=True)):
+    curve = calibration_curve(truth, risk, n_bins=10, strategy="uniform")
+    for at, (positives, score) in enumerate(zip(*curve, strict=True)):
         numbers |= {f"calibration/{at}/positives/value": positives, f"calibration/{at}/mean_score": score}
     return numbers
 
