@@ -69,6 +69,7 @@ if [[ ${1:-} == deb ]]; then
     need xz xz-utils
 fi
 if [[ ${1:-} == image ]]; then
+    need dpkg-shlibdeps dpkg-dev
     docker info &>/dev/null || need podman podman
 fi
 if [[ ${1:-} == package-tests ]]; then

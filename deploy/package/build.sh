@@ -11,7 +11,20 @@ stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 mkdir -p "$out"
 
+# Prefers Debian's libraries to those of a newer compiler, and fails if the binary needs more than they have.
+use_debians_libraries() {
+    local report
+    LD_LIBRARY_PATH=/lib/$(dpkg-architecture --query DEB_HOST_MULTIARCH)
+    export LD_LIBRARY_PATH
+    install -D /dev/null "$stage/debian/control"
+    if ! report=$(cd "$stage" && LC_ALL=C dpkg-shlibdeps -O "$binary" 2>&1) || [[ $report == *"found in none"* ]]; then
+        printf '%s\n' "$report" "The binary needs libraries that Debian's packages lack. Build it with CXX=/usr/bin/c++." >&2
+        exit 1
+    fi
+}
+
 build_deb() {
+    use_debians_libraries
     # cargo-deb looks for the paths that begin with target/release in the target directory.
     install_all "$stage/release"
     gzip -9n "$stage"/release/share/man/man1/*
@@ -32,6 +45,7 @@ build_dist() {
 build_image() {
     local root=$stage/root image=${IMAGE:-localhost/logmesh:$version} engine=${ENGINE:-podman} library
     if [[ -z ${ENGINE:-} ]] && docker info &>/dev/null; then engine=docker; fi
+    use_debians_libraries
     install_binary "$root/usr"
     for library in $(ldd "$binary" | grep -o '/[^ ]*'); do
         install -D "$library" "$root$library"

@@ -19,6 +19,7 @@ fn main() -> io::Result<()> {
         variable("CARGO_CFG_TARGET_OS") == "linux",
         "the unity build of RocksDB supports only Linux; set ROCKSDB_COMPILE=1"
     );
+    COMPILER_SETTINGS.iter().for_each(|name| println!("cargo::rerun-if-env-changed={name}"));
     let sources = PathBuf::from(variable("DEP_ROCKSDB_CARGO_MANIFEST_DIR"));
     let flags = flags();
     let directory = library_directory(&sources, &flags);
@@ -60,7 +61,7 @@ fn flags() -> Vec<&'static str> {
 fn library_directory(sources: &Path, flags: &[&str]) -> PathBuf {
     let mut hasher = DefaultHasher::new();
     (sources.file_name(), flags, COLD, variable("TARGET")).hash(&mut hasher);
-    ["CXX", "CXXFLAGS"].map(env::var_os).hash(&mut hasher);
+    COMPILER_SETTINGS.map(env::var_os).hash(&mut hasher);
     let out = PathBuf::from(variable("OUT_DIR"));
     let profile = out.ancestors().find(|path| path.ends_with("build")).and_then(Path::parent);
     profile.and_then(Path::parent).unwrap_or(&out).join(format!("rocksdb/{:016x}", hasher.finish()))
@@ -98,6 +99,7 @@ fn variable(name: &str) -> String {
 }
 
 const LIBRARY: &str = "librocksdb.a";
+const COMPILER_SETTINGS: [&str; 2] = ["CXX", "CXXFLAGS"];
 
 /// Larger units save more time, but the compiler needs more memory.
 const FILES_PER_UNIT: usize = 31;
