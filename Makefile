@@ -81,8 +81,10 @@ setup: ## install missing build tools (Debian and Ubuntu)
 OUT := $(TARGET)/dist
 BUILD_PACKED := $(if $(BINARY),,release)
 # Packages use Debian's C++ library, which is too old for the code of a newer compiler.
+ifneq ($(filter deb dist image soak soak-kubernetes soak-packages,$(MAKECMDGOALS)),)
 ifneq ($(filter-out $(shell c++ -dumpversion 2>/dev/null),$(shell /usr/bin/c++ -dumpversion 2>/dev/null)),)
-deb dist image soak-kubernetes soak-packages: export CXX := /usr/bin/c++
+export CXX := /usr/bin/c++
+endif
 endif
 define PACK
 @bash deploy/setup.sh $@
