@@ -271,5 +271,5 @@ const RESIDUE: &[u8] = b"erased/residue/";
 /// The value has the first window, the last window and the id of each purged erasure.
 const PURGED: &[u8] = b"erased/purged";
 const ENTRY_BYTES: usize = 4 + 4 + 16;
-/// Maximum segments in [`Marks::partly`](crate::db::Marks::partly). The oldest are forgotten, and checked at the next start.
+/// Maximum segments in [`Marks::partly`](crate::upkeep::Marks::partly). The oldest are forgotten, and checked at the next start.
 const PARTLY_CHECKED_MAX: usize = 4096;
