@@ -128,7 +128,7 @@ soak-upgrade: setup-tests previous ## upgrade a running mesh from each release, 
 ## Earlier releases
 
 # The commits of all releases.
-RELEASES := d39dcb6 d5ca4a2 393e3fe be52001
+RELEASES := d39dcb6 d5ca4a2 393e3fe be52001 e9e14750
 
 previous: setup ## build them, which takes minutes, but only once
 	@for release in $(RELEASES); do bash tests/make/previous.sh $$release || exit; done

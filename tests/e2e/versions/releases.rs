@@ -2,8 +2,8 @@
 //!
 //! Each directory in `tests/releases/` was recorded from the binary of one release, and never changes:
 //!
-//! - `data.tar.gz`: a data directory, and an archive, a backup and a forwarder with unsent records if the release has them.
-//!   Its keys and tokens protect nothing else.
+//! - `data.tar.gz`: a data directory, and an archive, a backup, applied files and a forwarder with unsent records if the
+//!   release has them. Its keys and tokens protect nothing else.
 //! - `answers.txt`: calls, each with the answer that the release gave about this data.
 //! - `interface.txt`: calls, each with the commands, flags, settings, methods, fields or metrics in its answer.
 //! - `settings.toml`: a configuration file with all settings.
@@ -91,7 +91,7 @@ fn check_interface(release: &Path) {
 fn releases() -> Vec<PathBuf> {
     let entries = fs::read_dir(directory()).unwrap().map(|entry| entry.unwrap().path());
     let releases: Vec<PathBuf> = entries.filter(|path| path.is_dir()).collect();
-    for known in ["d39dcb6", "d5ca4a2", "393e3fe", "be52001"] {
+    for known in ["d39dcb6", "d5ca4a2", "393e3fe", "be52001", "e9e14750"] {
         assert!(releases.contains(&directory().join(known)), "the sample of {known} is missing");
     }
     releases

@@ -1,6 +1,6 @@
 //! Records the directory of a release from its binary.
 //!
-//! The calls come from `policies.txt`, `buckets.txt`, `questions.txt` and `calls.txt`. Extend them when a release gains
+//! The calls come from `policies.txt`, `buckets.txt`, `indexed.txt`, `questions.txt` and `calls.txt`. Extend them when a release gains
 //! a feature. Calls that the release does not support are printed and left out. Commands and routes need no call there.
 
 use std::fmt::Write;
@@ -39,6 +39,8 @@ fn write_sample(binary: &Path, release: &Path) -> Vec<String> {
         write_large_backup(Session::new(binary, release), &session.directory().join("large"));
     }
     session.restart(&[SEAL_SOON]);
+    fs::create_dir(session.directory().join("applied")).unwrap();
+    fs::copy(directory().join("applied.yaml"), session.directory().join("applied/objects.yaml")).unwrap();
     script("policies.txt").iter().for_each(|call| _ = supported(&mut session, call));
     let admin = session.admin_token().unwrap_or_else(|| "$none".to_owned());
     let questions = script("questions.txt").into_iter().map(|call| call.replace("$admin", &admin));
@@ -52,13 +54,30 @@ fn write_sample(binary: &Path, release: &Path) -> Vec<String> {
         script("buckets.txt").iter().for_each(|call| succeed(&mut session, call));
         assert!(has_pack(&session.directory().join("a")), "the restore has written no pack");
     }
-    session.restart(&[]);
+    write_indexes(&mut session);
     supported(&mut session, "FORWARD web $key");
     push_all_streams(&mut session, 2);
     let segments = &session.status()["segments"];
     assert_ne!(segments["batches"], segments["sealed_batches"]);
     session.save(release, &push_call("edge", "shop", (0..RECORDS).map(|nth| entry("shop", 3, nth)).collect()));
     questions
+}
+
+/// Stores enough streams for the indexes of a day and of an hour, and a chart of them. Afterwards, the node seals nothing.
+fn write_indexes(session: &mut Session) {
+    for second in INDEXED_SECONDS {
+        let stream = |pod: u64| {
+            let line = format!("level=info request={:.32}", blake3::hash(&(second + pod).to_be_bytes()).to_string());
+            let labels = json!({ "app": format!("app{}", pod % 4), "pod": format!("pod-{pod}") });
+            json!({ "stream": labels, "values": [[((second + pod) * 1_000_000_000).to_string(), line]] })
+        };
+        let body = json!({ "streams": Vec::from_iter((0..INDEXED_STREAMS).map(stream)) });
+        succeed(session, &format!("POST /loki/api/v1/push X-Scope-OrgID:pods Content-Type:application/json '<{body}'"));
+    }
+    script("indexed.txt").iter().for_each(|call| succeed(session, call));
+    // A stop saves the summaries, and a start indexes at once.
+    session.restart(&[]);
+    succeed(session, "AWAIT 'logmesh_store_unindexed_hours 0' GET /metrics");
 }
 
 /// Writes a backup that a restore stores as a pack, for which it needs 512 KiB of extents in one window. All extents have
@@ -191,5 +210,9 @@ const RECORDS: u64 = 40;
 const FIRST_SECOND: u64 = 1_464_778_780;
 /// 09:00 on the day of the samples, so that the pack has a window of its own.
 const PACKED_SECOND: u64 = 1_464_771_600;
+/// 07:00 and 08:00 two days before the samples, and 08:00 on their day.
+const INDEXED_SECONDS: [u64; 3] = [1_464_591_600, 1_464_595_200, 1_464_768_000];
+/// An index needs 256.
+const INDEXED_STREAMS: u64 = 300;
 /// Each has about 16 KiB.
 const PACKED_EXTENTS: u64 = 36;

@@ -170,7 +170,11 @@ impl Session {
         // RocksDB's text logs name paths of the machine.
         tar.args(["--exclude=LOG*", "--sort=name", "--numeric-owner", "--owner=0", "--group=0", "--mtime=@0", "-czf"]);
         tar.arg(release.join("data.tar.gz"));
-        tar.args(["a", "archive", "backup", "web"].into_iter().filter(|name| self.directory().join(name).exists()));
+        tar.args(
+            ["a", "applied", "archive", "backup", "web"]
+                .into_iter()
+                .filter(|name| self.directory().join(name).exists()),
+        );
         assert!(tar.current_dir(self.directory.path()).status().unwrap().success());
     }
 
