@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use logmesh_runtime::config::{Config, ConfigError};
+use rustix::fs::Mode;
 use thiserror::Error;
 
 use client::ClientError;
@@ -82,6 +83,13 @@ pub fn main(version: &'static str, serve: Serve) -> ExitCode {
     let Cli { command } = parsed.unwrap_or_else(|error| error.format(&mut definition()).exit());
     if matches!(command, Command::Join(_) | Command::Invite(_) | Command::Push(_)) {
         scope::omit_warning();
+    }
+    // Other files can have logs or secrets. These commands write certificates, settings and examples, which other users need.
+    if !matches!(
+        command,
+        Command::Keygen(_) | Command::Join(_) | Command::Invite(_) | Command::Generate(_) | Command::Manual(_)
+    ) {
+        rustix::process::umask(Mode::RWXG | Mode::RWXO);
     }
     match command.run(definition, serve) {
         Ok(done) => done.into(),

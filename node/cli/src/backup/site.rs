@@ -10,7 +10,6 @@ use logmesh_bucket::{Bucket, BucketError, Draft, Listed, Location, Patience};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::snapshot::{self, Snapshot, Stamp};
 use logmesh_store::object::{self, Footer, Name, Object};
-use rustix::fs::Mode;
 use tokio::runtime::Runtime;
 
 use super::manifest::{Entry, Manifest};
@@ -56,9 +55,8 @@ pub(crate) type Prunes = BTreeMap<Stamp, BTreeSet<Name>>;
 pub(crate) type Outcome<T> = Result<Result<T, Fault>, BucketError>;
 
 impl Site {
-    /// Opens a location. From now on, only its user can read the files that this process creates.
+    /// Opens a location.
     pub(crate) fn open(location: &Location, flags: &BucketFlags) -> Result<Self, Failure> {
-        rustix::process::umask(Mode::RWXG | Mode::RWXO);
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         let bucket = runtime.block_on(async { flags.open(location) })?;
         Ok(Self { runtime, bucket })
