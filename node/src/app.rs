@@ -6,6 +6,7 @@ mod forwarders;
 pub(crate) mod lifecycle;
 mod members;
 mod outlook;
+pub(crate) mod secrets;
 mod vitals;
 
 use std::ops::Deref;

@@ -36,6 +36,7 @@ mod remembered;
 mod replace;
 mod replication;
 mod retention;
+mod secrets;
 mod sender;
 mod server;
 mod standby;

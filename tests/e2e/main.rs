@@ -8,6 +8,7 @@ mod alerts;
 /// Access control: secrets, TLS, tokens and tenants.
 mod access {
     pub(crate) mod outsiders;
+    pub(crate) mod private_secret;
     pub(crate) mod tenants;
     pub(crate) mod tls;
     pub(crate) mod tokens;

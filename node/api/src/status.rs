@@ -29,6 +29,10 @@ pub struct Status {
     pub undecryptable_sources: Vec<String>,
     /// Those of `undecryptable_sources` that belong to no member or seed. Empty unless all other members are live.
     pub outsiders: Vec<String>,
+    /// The members that may still use a former mesh secret, such as the public one of releases before 0.4.0.
+    pub members_without_secret: Vec<String>,
+    /// The valid tokens that any user of a host may have made before the mesh was safe. Empty unless the client is an admin.
+    pub older_tokens: Vec<OlderToken>,
     /// Number of nodes that should hold each segment.
     pub copies: u64,
     /// The mesh-wide settings.
@@ -98,6 +102,18 @@ open_enum! {
         /// The node is about to exit.
         Stopping = "stopping",
     }
+}
+
+/// A token from before the mesh was safe.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(default)]
+pub struct OlderToken {
+    /// The id by which it is revoked.
+    pub id: String,
+    /// The name that its maker has chosen.
+    pub name: String,
+    /// The rights, such as `admin`.
+    pub rights: Vec<String>,
 }
 
 /// How the node that answers takes part in placement.

@@ -9,6 +9,7 @@ mod forwarders;
 mod jobs;
 mod problems;
 mod rules;
+mod secrets;
 mod times;
 
 use std::io::Write;
@@ -119,6 +120,7 @@ fn show(mesh: &Mesh, paint: Paint) -> String {
         human_bytes(mesh.disk.free_bytes),
     );
     text.push_str(&mesh.forwarding.as_ref().map_or_else(|| show_mesh(mesh, paint), forwarders::show_delivery));
+    text.push_str(&secrets::show(mesh, paint));
     text.push_str(&rules::show(mesh));
     text.push_str(&alerts::show(&mesh.alerts));
     text.extend(mesh.doubtful_times.iter().map(|times| times::show(times, paint)));

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use chitchat::{
-    Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, Deserializable, FailureDetectorConfig, Heartbeat,
+    Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, Deserializable, FailureDetectorConfig, Heartbeat, NodeState,
     spawn_chitchat,
 };
+use logmesh_base::id::NodeId;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::error;
 
 use crate::duplicate::Duplicates;
+use crate::former::{PROOF_FACT, has_secret};
 use crate::gossip::Shared;
 use crate::message::CLUSTER;
 use crate::port::Port;
@@ -45,7 +47,9 @@ impl ChitchatTask {
         let config = chitchat_config(&settings, 0);
         let (secrets, counts) = (settings.secrets.clone(), shared.counts.clone());
         let own = config.chitchat_id.clone();
-        let transport = EncryptedTransport { udp, exchanges: Arc::default(), secrets, counts, own };
+        let (former_secrets, admitted) = (settings.former_secrets.clone(), shared.admitted.clone());
+        let transport =
+            EncryptedTransport { udp, exchanges: Arc::default(), secrets, former_secrets, admitted, counts, own };
         let handle = spawn_chitchat(config, facts, &transport).await?;
         let snapshots = Snapshots::new(settings.gossip_interval * SILENT_INTERVALS);
         let duplicates = Duplicates::new(settings.gossip_interval);
@@ -118,7 +122,12 @@ impl ChitchatTask {
         beat(&mut chitchat);
         self.rounds.begin(&chitchat, &mut self.transport.exchanges.lock().detectors, now);
         let duplicate = self.duplicates.refresh(&chitchat, now.into_std());
-        let snapshot = self.snapshots.refresh(&chitchat, self.rounds.runs(), self.settings.node, now);
+        let (Settings { node: own, secrets, former_secrets, .. }, admitted) = (&self.settings, &self.shared.admitted);
+        let is_shown = |node: NodeId, state: &NodeState| {
+            let is_trusted = || admitted.lock().has_member(node) || has_secret(secrets, node, state.get(PROOF_FACT));
+            node != *own && (former_secrets.is_empty() || is_trusted())
+        };
+        let snapshot = self.snapshots.refresh(&chitchat, self.rounds.runs(), is_shown, now);
         drop(chitchat);
         self.shared.duplicate.send_if_modified(|known| std::mem::replace(known, duplicate) != duplicate);
         if let Some(snapshot) = snapshot {

@@ -8,21 +8,27 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Instant;
 
 use chitchat::{ChitchatId, Serializable};
+use parking_lot::Mutex;
 
 use crate::abridge::{Abridger, Form, Restored};
 use crate::encryption::Cipher;
+use crate::former::Admitted;
 use crate::fragment::{Reassembly, split};
 use crate::message::{self, Kind};
 use crate::old::{Judgement, OldRelease};
 use crate::secret::Secret;
-use crate::session::{DatagramId, Freshness, Session};
+use crate::session::{self, DatagramId, Freshness, Session};
 
 /// The state needed to encode and decode datagrams.
 pub(crate) struct Datagrams {
+    /// Has the present secrets, and then the former ones.
     cipher: Cipher,
+    present_secrets: usize,
+    admitted: Arc<Mutex<Admitted>>,
     session: Session,
     reassembly: Reassembly,
     old: OldRelease,
@@ -62,9 +68,16 @@ pub(crate) enum Received {
 
 impl Datagrams {
     /// Starts a new session of the node `own`. Returns `None` if there is no secret.
-    pub(crate) fn new(secrets: &[Secret], own: &ChitchatId) -> Option<Self> {
+    pub(crate) fn new(
+        secrets: &[Secret],
+        former: &[Secret],
+        admitted: Arc<Mutex<Admitted>>,
+        own: &ChitchatId,
+    ) -> Option<Self> {
         Some(Self {
-            cipher: Cipher::new(secrets)?,
+            cipher: Cipher::new(&[secrets, former].concat())?,
+            present_secrets: secrets.len(),
+            admitted,
             session: Session::new(),
             reassembly: Reassembly::default(),
             old: OldRelease::new(own),
@@ -94,6 +107,12 @@ impl Datagrams {
     /// Decrypts and checks a datagram that came from the address `from`.
     pub(crate) fn decode(&mut self, from: SocketAddr, datagram: &[u8], now: Instant) -> Received {
         let Some((nonce, secret)) = self.cipher.decrypt(datagram, &mut self.plain) else { return Received::Foreign };
+        if secret >= self.present_secrets {
+            let mut admitted = self.admitted.lock();
+            if !admitted.hear(from, session::parts(&nonce)[0], now) {
+                return if admitted.has_address(from) { Received::Unproven(Vec::new()) } else { Received::Foreign };
+            }
+        }
         match self.session.judge(&nonce) {
             Freshness::New(session) => {
                 self.session.learn(from, session, secret, now);
@@ -109,7 +128,8 @@ impl Datagrams {
     }
 
     fn wrap(&mut self, to: SocketAddr, message: &[u8], now: Instant) -> Option<Vec<Vec<u8>>> {
-        let secrets = self.session.secrets(to, self.cipher.secrets(), now);
+        let usable = if self.admitted.lock().has_address(to) { self.cipher.secrets() } else { self.present_secrets };
+        let secrets = self.session.secrets(to, usable, now);
         let mut datagrams = Vec::new();
         for plain in split(self.session.message_id(), message)? {
             let counter = self.session.take_counter();
@@ -190,7 +210,7 @@ mod tests {
     fn node(port: u16, secrets: &[Secret]) -> Node {
         let address = SocketAddr::from(([127, 0, 0, 1], port));
         let id = ChitchatId::new(format!("node {port}"), 1, address);
-        Node { address, datagrams: Datagrams::new(secrets, &id).unwrap() }
+        Node { address, datagrams: Datagrams::new(secrets, &[], Arc::default(), &id).unwrap() }
     }
 
     fn syn(length: usize) -> Vec<u8> {
@@ -257,6 +277,23 @@ mod tests {
         for stranger in [&mut three, &mut node(2, &secrets)] {
             let Received::Unproven(answers) = open(stranger) else { panic!("a replay is not proven to be new") };
             assert!(answers.iter().map(Vec::len).sum::<usize>() <= recorded.len(), "no amplification");
+        }
+    }
+
+    #[test]
+    fn a_former_secret_is_neither_sent_nor_answered_without_a_proof() {
+        let former = [Secret::development()];
+        let (mut upgraded, mut older, admitted) =
+            (node(1, &former), node(2, &former), Arc::<Mutex<Admitted>>::default());
+        let id = ChitchatId::new("upgraded", 1, upgraded.address);
+        upgraded.datagrams = Datagrams::new(&[Secret::generate()], &former, admitted.clone(), &id).unwrap();
+        for (addresses, arriving) in [(&[][..], 0), (&[older.address], 1), (&[], 0)] {
+            let later = Instant::now() + std::time::Duration::from_secs(60);
+            admitted.lock().set(Default::default(), addresses, later);
+            let datagrams = older.encode(&upgraded, &syn(10));
+            assert_eq!(upgraded.receive(&mut older, datagrams).len(), arriving);
+            let datagrams = upgraded.encode(&older, &syn(10));
+            assert_eq!(older.receive(&mut upgraded, datagrams).len(), arriving);
         }
     }
 

@@ -1,5 +1,6 @@
 //! The crate's public API: start, publish facts, watch the other nodes, stop.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -19,9 +20,11 @@ use crate::contacts::{Contacts, Seed, look_up_seeds};
 use crate::counters::{Counters, Counts};
 use crate::duplicate::Duplicate;
 use crate::facts::{FactError, Facts};
+use crate::former::{Admitted, PROOF_FACT, has_secret};
 use crate::port::Port;
+use crate::secret::Secret;
 use crate::settings::Settings;
-use crate::snapshot::{BOOT_KEY, Snapshot};
+use crate::snapshot::{BOOT_KEY, Peer, Snapshot};
 
 /// A handle to the gossip of this node. Gossip ends soon after the handle is dropped. [`Gossip::stop`] waits for the
 /// end.
@@ -30,6 +33,7 @@ pub struct Gossip {
     snapshots: watch::Receiver<Arc<Snapshot>>,
     local: SocketAddr,
     advertise: SocketAddr,
+    secrets: Vec<Secret>,
     stop: watch::Sender<()>,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -39,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) facts: Mutex<Facts>,
     pub(crate) facts_changed: Notify,
     pub(crate) contacts: Arc<Mutex<Contacts>>,
+    pub(crate) admitted: Arc<Mutex<Admitted>>,
     pub(crate) counts: Arc<Counts>,
     pub(crate) duplicate: watch::Sender<Option<Duplicate>>,
     pub(crate) is_rewound: AtomicBool,
@@ -71,6 +76,7 @@ impl Gossip {
             facts: Mutex::new(Facts::new(settings.tombstone_grace)),
             facts_changed: Notify::new(),
             contacts: Arc::default(),
+            admitted: Arc::default(),
             counts: Arc::default(),
             duplicate: watch::Sender::default(),
             is_rewound: AtomicBool::new(false),
@@ -82,11 +88,11 @@ impl Gossip {
         let (publish, snapshots) = watch::channel(Arc::default());
         shared.contacts.lock().set_seeds(&settings.seeds);
         let lookups = look_up_seeds(settings.seed_lookup_interval, shared.contacts.clone(), stopped.clone());
-        let advertise = settings.advertise;
+        let (advertise, secrets) = (settings.advertise, settings.secrets.clone());
         let chitchat_task =
             ChitchatTask::start(settings, shared.clone(), udp, publish).await.map_err(StartError::Chitchat)?;
         let tasks = vec![tokio::spawn(lookups), tokio::spawn(chitchat_task.run(stopped))];
-        Ok(Gossip { shared, snapshots, local, advertise, stop, tasks })
+        Ok(Gossip { shared, snapshots, local, advertise, secrets, stop, tasks })
     }
 
     /// Publishes the fact `key` = `value` of this node to the whole mesh. Does nothing if the value is unchanged.
@@ -116,6 +122,19 @@ impl Gossip {
     /// Stops calling `node` once gossip no longer lists it. For nodes that call the others themselves if they return.
     pub fn forget_contact(&self, node: NodeId) {
         self.shared.contacts.lock().forget(node);
+    }
+
+    /// Replaces the `members` that may use a former secret, and the `addresses` at which one of them has proved its key in
+    /// a check that began at `asked`. The caller must repeat the check while it needs an address.
+    pub fn admit(&self, members: BTreeSet<NodeId>, addresses: &[SocketAddr], asked: Instant) {
+        self.shared.admitted.lock().set(members, addresses, asked);
+    }
+
+    /// Returns the peers whose [`PROOF_FACT`] shows a present secret of this node.
+    pub fn peers_with_secret(&self) -> BTreeSet<NodeId> {
+        let proves =
+            |peer: &&Peer| has_secret(&self.secrets, peer.node, peer.facts.get(PROOF_FACT).map(String::as_str));
+        self.snapshots.borrow().peers.iter().filter(proves).map(|peer| peer.node).collect()
     }
 
     /// Returns a watch of the state of all other nodes. It notifies of every change.

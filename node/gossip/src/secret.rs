@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use data_encoding::{DecodeKind, HEXLOWER, HEXLOWER_PERMISSIVE};
+use logmesh_base::id::NodeId;
 use rand::TryRng;
 use rand::rngs::SysRng;
 use thiserror::Error;
@@ -24,7 +25,7 @@ impl Secret {
         Self(bytes)
     }
 
-    /// Returns a publicly known secret, for meshes that never leave the loopback interface.
+    /// Returns the publicly known secret that releases before 0.4.0 use if none is configured.
     pub fn development() -> Self {
         Self(*b"logmesh development: no secret! ")
     }
@@ -32,6 +33,12 @@ impl Secret {
     /// Returns the secret as 64 hexadecimal digits, for `logmesh keygen`. [`Secret::from_str`] parses them.
     pub fn reveal(&self) -> String {
         HEXLOWER.encode(&self.0)
+    }
+
+    /// Returns a text by which `node` shows that it has this secret. It reveals nothing, and is useless to other nodes.
+    pub fn proof(&self, node: NodeId) -> String {
+        let key = blake3::derive_key("logmesh 2027-01 proof of the mesh secret v1", &self.0);
+        HEXLOWER.encode(&blake3::keyed_hash(&key, node.as_bytes()).as_bytes()[..PROOF_BYTES])
     }
 
     /// Returns the key for encrypting datagrams. It reveals neither the secret nor keys for other purposes.
@@ -70,6 +77,8 @@ pub enum ParseSecretError {
     #[error("a mesh secret consists of hexadecimal digits; create one with `logmesh keygen`")]
     Digits,
 }
+
+const PROOF_BYTES: usize = 16;
 
 #[cfg(test)]
 mod tests {

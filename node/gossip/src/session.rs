@@ -86,8 +86,7 @@ impl Session {
 
     /// Checks by its nonce whether a correctly encrypted datagram is new, and marks its counter as used.
     pub(crate) fn judge(&mut self, nonce: &Nonce) -> Freshness {
-        let number = |at: usize| u64::from_le_bytes(nonce[at..at + 8].try_into().expect("a slice of eight bytes"));
-        let (sender, recipient, counter) = (number(0), number(8), number(16));
+        let [sender, recipient, counter] = parts(nonce);
         if counter >= COUNTERS_END {
             return Freshness::OldRelease;
         }
@@ -115,12 +114,14 @@ impl Session {
         self.peers.insert(address, PeerSession { session, secret, at: now });
     }
 
-    /// Returns the indices of the secrets that must encrypt datagrams for the address `to`. `count` is the number of
-    /// this node's secrets. Usually, only the secret that the peer used last is needed. After a silence, the peer may
+    /// Returns the indices of the secrets that must encrypt datagrams for the address `to`. Only the first
+    /// `count` may be used. Usually, only the secret that the peer used last is needed. After a silence, the peer may
     /// have restarted with another secret, so all indices are returned.
     pub(crate) fn secrets(&self, to: SocketAddr, count: usize, now: Instant) -> Range<usize> {
         match self.peers.get(&to) {
-            Some(peer) if now.saturating_duration_since(peer.at) < SECRET_KNOWN_FOR => peer.secret..peer.secret + 1,
+            Some(peer) if peer.secret < count && now.saturating_duration_since(peer.at) < SECRET_KNOWN_FOR => {
+                peer.secret..peer.secret + 1
+            }
             _ => 0..count,
         }
     }
@@ -129,6 +130,11 @@ impl Session {
     fn reset(&mut self) {
         *self = Self { sent: self.sent, ..Self::new() };
     }
+}
+
+/// Returns the session of the sender, that of the recipient, and the counter.
+pub(crate) fn parts(nonce: &Nonce) -> [u64; 3] {
+    [0, 1, 2].map(|at| u64::from_le_bytes(nonce.as_chunks().0[at]))
 }
 
 /// The counters of one session that were used recently.

@@ -25,6 +25,9 @@ pub struct Settings {
     /// The mesh secrets. This node accepts all of them. It encrypts with the secret that the recipient uses, or with
     /// every secret if the recipient's secret is unknown.
     pub secrets: Vec<Secret>,
+    /// Secrets that count only for the members of [`Gossip::admit`](crate::Gossip::admit). With any, snapshots have only these
+    /// members, and the nodes whose [`PROOF_FACT`](crate::PROOF_FACT) shows one of `secrets`.
+    pub former_secrets: Vec<Secret>,
     /// Interval between rounds of gossip in a small mesh. All other times of gossip are multiples of it.
     pub gossip_interval: Duration,
     /// Suspicion level of the phi-accrual failure detector above which a node of a small mesh counts as dead.
@@ -51,6 +54,7 @@ impl Settings {
             advertise: bind,
             seeds: Vec::new(),
             secrets: vec![secret],
+            former_secrets: Vec::new(),
             // With this interval, peers notice a killed node after about one second. With chitchat's default interval
             // of one second, they would need 4 to 7 s.
             gossip_interval: Duration::from_millis(250),

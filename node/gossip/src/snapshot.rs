@@ -54,10 +54,16 @@ impl Snapshots {
     }
 
     /// Returns a new snapshot if anything changed since the last call. `runs` has the order of chitchat's states.
-    pub(crate) fn refresh(&mut self, chitchat: &Chitchat, runs: &[Run], own: NodeId, now: Instant) -> Option<Snapshot> {
+    pub(crate) fn refresh(
+        &mut self,
+        chitchat: &Chitchat,
+        runs: &[Run],
+        is_shown: impl Fn(NodeId, &NodeState) -> bool,
+        now: Instant,
+    ) -> Option<Snapshot> {
         let mut newest: BTreeMap<NodeId, ((bool, u64), &Run, &NodeState)> = BTreeMap::new();
         for (run, state) in runs.iter().zip(chitchat.node_states().values()) {
-            let Some(node) = run.node.filter(|node| *node != own) else { continue };
+            let Some(node) = run.node.filter(|node| is_shown(*node, state)) else { continue };
             // Prefers the run that responds, then the one with the latest start time (the generation). The start time
             // alone is not reliable, because a node's clock may have been set back between two starts.
             let rank = (now - run.last_live <= self.silent_after, state.chitchat_id().generation_id);

@@ -17,6 +17,7 @@ use crate::counters::Counts;
 use crate::datagrams::{Datagrams, Received};
 use crate::detector::Detectors;
 use crate::encryption::is_encrypted;
+use crate::former::Admitted;
 use crate::fragment::DATAGRAM_BYTES_MAX;
 use crate::message;
 use crate::port::Port;
@@ -28,6 +29,8 @@ pub(crate) struct EncryptedTransport {
     pub(crate) udp: Arc<dyn Port>,
     pub(crate) exchanges: Arc<Mutex<Exchanges>>,
     pub(crate) secrets: Vec<Secret>,
+    pub(crate) former_secrets: Vec<Secret>,
+    pub(crate) admitted: Arc<Mutex<Admitted>>,
     pub(crate) counts: Arc<Counts>,
     /// The chitchat instance that the next socket belongs to.
     pub(crate) own: ChitchatId,
@@ -47,7 +50,8 @@ pub(crate) struct Exchanges {
 #[async_trait]
 impl Transport for EncryptedTransport {
     async fn open(&self, _bound_already: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        let datagrams = Datagrams::new(&self.secrets, &self.own).ok_or_else(|| anyhow::anyhow!("no mesh secret"))?;
+        let datagrams = Datagrams::new(&self.secrets, &self.former_secrets, self.admitted.clone(), &self.own);
+        let datagrams = datagrams.ok_or_else(|| anyhow::anyhow!("no mesh secret"))?;
         self.exchanges.lock().own_heartbeat = 0;
         Ok(Box::new(EncryptedSocket {
             own: self.own.serialize_to_vec(),
@@ -270,7 +274,9 @@ mod tests {
         let (address, counts) = (udp.local_addr().unwrap(), Arc::new(Counts::default()));
         let own = ChitchatId::new("node", 1, address);
         let (secrets, exchanges) = (vec![Secret::development()], Arc::default());
-        let transport = EncryptedTransport { udp, exchanges, secrets, counts: counts.clone(), own };
+        let (former_secrets, admitted) = (Vec::new(), Arc::default());
+        let transport =
+            EncryptedTransport { udp, exchanges, secrets, former_secrets, admitted, counts: counts.clone(), own };
         (transport.open(address).await.unwrap(), address, counts)
     }
 

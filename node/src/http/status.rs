@@ -1,12 +1,12 @@
 //! Collects the state of a node and its mesh, for `logmesh status`.
 
-use logmesh_access::{Grant, Right};
+use logmesh_access::{Grant, Right, StoredToken};
 use logmesh_alerts::silences;
 use logmesh_api::archive::Archive;
 use logmesh_api::hosts::Forwarding;
 use logmesh_api::status::{
-    Balance, CutRecords, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, MemberState, NodeState, RefusedPeer,
-    Repair, Segment, SegmentTotals, ShorterRetention, Status, Store,
+    Balance, CutRecords, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, MemberState, NodeState, OlderToken,
+    RefusedPeer, Repair, Segment, SegmentTotals, ShorterRetention, Status, Store,
 };
 use logmesh_intake::rules::idle;
 use logmesh_protocol::id::NodeId;
@@ -25,6 +25,7 @@ use logmesh_store::Stats;
 
 use super::{receivers, retention, settings};
 use crate::app::App;
+use crate::app::secrets::SavedSecrets;
 
 /// Returns the state as far as `grant` may see it, or `None` if the state machine has stopped.
 pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
@@ -48,6 +49,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
     drop_rules.retain(|rule| rule.definition.tenant.as_ref().is_none_or(|tenant| grant.covers(tenant)));
     drops.retain(|drops| grant.covers(&drops.tenant));
     let idle_days = |name: &String| Some((name.clone(), idle::days(&app.policies.table(), name, Clock::timestamp())?));
+    let (members_without_secret, older_tokens) = unsafe_past(app, grant).await;
     let status = Status {
         node: app.node.to_string(),
         name: app.config.own.name.clone(),
@@ -58,6 +60,8 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         no_peer_answers: join.cause().map(str::to_owned),
         undecryptable_sources: undecryptable_sources(app, &locked_out),
         outsiders: outsiders(app, &locked_out, &members),
+        members_without_secret,
+        older_tokens,
         copies: app.settings.current().copies.into(),
         mesh_settings: settings::values(app),
         state,
@@ -94,6 +98,23 @@ async fn delivery(app: &App, grant: &Grant) -> Option<Forwarding> {
     let forwarding = app.forwarding.as_ref()?;
     let is_outdated = !forwarding.wait_for_count().await;
     Some(Forwarding { is_outdated, ..forwarding.status(grant.covers_all()) })
+}
+
+/// Returns the members that may still use a former secret, and the tokens from before the mesh was safe.
+async fn unsafe_past(app: &App, grant: &Grant) -> (Vec<String>, Vec<OlderToken>) {
+    let store = app.store.clone();
+    let saved = tokio::task::spawn_blocking(move || SavedSecrets::read(&store).ok().flatten()).await;
+    let SavedSecrets { members, tokens, .. } = saved.ok().flatten().unwrap_or_default();
+    let (waiting, seen) = (&members.unwrap_or_default() - &app.gossip.peers_with_secret(), app.seen.borrow().clone());
+    let (table, now) = (app.policies.table(), Clock::timestamp());
+    let rows = tokens.iter().filter(|_| grant.has(Right::Admin)).filter_map(|key| table.get(key));
+    let grants = rows.filter_map(|row| StoredToken::from(row).grant());
+    let older = grants.filter(|token| token.expires.is_none_or(|expires| expires > now)).map(|token| OlderToken {
+        rights: token.rights.iter().map(|right| right.name().to_owned()).collect(),
+        id: token.id.unwrap_or_default(),
+        name: token.name,
+    });
+    (waiting.into_iter().map(|node| seen.called(node)).collect(), older.collect())
 }
 
 /// Returns the number of policies that keep a node from joining another mesh.

@@ -278,7 +278,7 @@ fn explain(probe: &Probe, heard: Heard) -> String {
         }
         Probe::Mesh | Probe::Silent if heard == Heard::OtherSecret => {
             " has another mesh secret: restart that node if it has just invited this one, or copy the secret file of a node of \
-             the mesh"
+             the mesh. Without such a file, only nodes of the same Unix user meet, and only from 0.4.0 on"
                 .to_owned()
         }
         Probe::Mesh => {

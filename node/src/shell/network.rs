@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use logmesh_gossip::{Gossip, Secret, Settings as GossipSettings};
+use logmesh_gossip::{Gossip, PROOF_FACT, Settings as GossipSettings};
 use logmesh_net::{Identity, Incoming, Net, Settings as NetSettings};
 use logmesh_protocol::id::Boot;
 use logmesh_protocol::reading::Reading;
@@ -12,6 +12,7 @@ use logmesh_query::FOLLOWERS_MAX;
 use logmesh_runtime::announce;
 use logmesh_runtime::config::Config;
 
+use super::secrets::Secrets;
 use super::{RunError, original};
 
 /// The open mesh port.
@@ -23,7 +24,12 @@ pub(super) struct Network {
 }
 
 impl Network {
-    pub(super) async fn start(config: &Config, identity: Identity, boot: Boot) -> Result<Self, RunError> {
+    pub(super) async fn start(
+        config: &Config,
+        identity: Identity,
+        boot: Boot,
+        secrets: &Secrets,
+    ) -> Result<Self, RunError> {
         let node = identity.node();
         let net_settings = NetSettings {
             requests_max: REQUESTS_MAX,
@@ -34,16 +40,20 @@ impl Network {
         // With port 0, gossip uses the free port that the operating system chose for TCP.
         let bind = SocketAddr::new(config.own.mesh.ip(), net.local_addr().port());
         let advertise = config.own.advertise.unwrap_or(bind);
-        let secrets = if config.secrets.is_empty() { vec![Secret::development()] } else { config.secrets.clone() };
+        let former = secrets.saved.former_secrets();
         let gossip = Gossip::start(GossipSettings {
             bind,
             advertise,
             seeds: config.own.seeds.clone(),
-            secrets: secrets.clone(),
+            secrets: secrets.present.clone(),
+            former_secrets: former.clone(),
             gossip_interval: config.own.gossip_interval,
-            ..GossipSettings::new(node, boot, secrets[0].clone())
+            ..GossipSettings::new(node, boot, secrets.present[0].clone())
         })
         .await?;
+        // A former secret can still be the present one of a peer.
+        let proofs = Vec::from_iter(secrets.present.iter().chain(&former).map(|secret| secret.proof(node)));
+        gossip.set_fact(PROOF_FACT, proofs.join(" ")).expect("the first facts are below all limits");
         original::note_address(&config.own.data, node, advertise);
         Ok(Self { address: bind, net: Arc::new(net), incoming, gossip: Arc::new(gossip) })
     }

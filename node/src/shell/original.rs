@@ -7,7 +7,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use logmesh_net::{Identity, is_running_at};
+use logmesh_net::{Identity, node_at};
 use logmesh_protocol::id::NodeId;
 use tracing::warn;
 
@@ -22,7 +22,7 @@ pub(super) async fn refuse_copy(data: &Path, identity: &Identity) -> Result<(), 
         return Err(copied(data, address));
     }
     match read(&data.join(ADDRESS_FILE), node) {
-        Some(address) if is_running_at(identity, address, PROBE_TIMEOUT).await => Err(note_copy(data, node, address)),
+        Some(address) if node_at(address, PROBE_TIMEOUT).await == Some(node) => Err(note_copy(data, node, address)),
         Some(_) | None => Ok(()),
     }
 }

@@ -25,6 +25,7 @@ use super::descriptors::{self, Descriptors};
 use super::exposure::Exposure;
 use super::network::Network;
 use super::open::open;
+use super::secrets::{self, Secrets};
 use super::server::{self, Port, Serving};
 use super::standby::{self, Holder, Turn};
 use super::{RunError, background, forwarding, kubernetes, original, replace};
@@ -100,7 +101,8 @@ pub(super) async fn start(
     }
     let port = Port::bind(&config.own, tls, descriptors.connections).await?;
     let sockets = Sockets::bind(&config, descriptors.senders, &jobs, &certificates).await?;
-    let network = Network::start(&config, identity, boot).await?;
+    let secrets = Secrets::choose(&config, &store, &recovered)?;
+    let network = Network::start(&config, identity, boot, &secrets).await?;
     network.gossip.set_contacts(contacts.addresses);
     if !config.replace.is_empty() && !config.own.seeds.is_empty() && contacts.names.is_empty() {
         config.replace = replace::resolve(&config, &network.gossip).await.map_err(RunError::Replace)?;
@@ -134,6 +136,7 @@ pub(super) async fn start(
         expects_others,
     };
     let running = launch(components, session, sockets, port, holder);
+    secrets::start(&running.app, secrets.saved);
     zone.into_iter().for_each(|error| kubernetes::zone::ask_again(&running.app, &error));
     Ok(Some(running))
 }

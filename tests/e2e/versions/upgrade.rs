@@ -2,6 +2,7 @@
 //! query all the time. Also checks which disk format a new node writes, and what an old node gets.
 
 mod saved;
+mod secret;
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -13,11 +14,21 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_store::{DiskFormat, ScanRequest, Settings, Store};
 use serde_json::json;
 
+use crate::access::private_secret;
 use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, Record, Weight, count, eventually, find_all, free_address,
     now_nanos, records, wait_event,
 };
 use crate::storage::damage::wait_sealed;
+
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
+fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_e9e14750() {
+    let _turn = Weight::Alone.turn();
+    let (mesh, records) = upgrade(&release_binary("e9e14750"), DiskFormat::Seven);
+    check_shared_features(&mesh, records);
+    check_views_and_alerts(&mesh);
+}
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
@@ -101,6 +112,14 @@ fn new_nodes_and_nodes_of_be52001_join_each_other() {
     check_old_node(release_binary("be52001"));
 }
 
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
+fn new_nodes_and_nodes_of_e9e14750_join_each_other() {
+    let _turn = Weight::Alone.turn();
+    check_new_node(release_binary("e9e14750"), DiskFormat::Seven);
+    check_old_node(release_binary("e9e14750"));
+}
+
 /// Adds a new node to a mesh of a release, and then downgrades it.
 fn check_new_node(release: PathBuf, format: DiskFormat) {
     let mut mesh = Mesh::start_release(1, &release, &[]);
@@ -166,7 +185,11 @@ fn the_first_node_of_a_new_mesh_has_the_current_format_before_its_seeds_answer()
 /// Returns a mesh in which only node c runs `previous`, and the number of records in it.
 fn upgrade(previous: &Path, format: DiskFormat) -> (Mesh, usize) {
     // Extents are small, so that each release seals extents that nodes with the other release must accept.
-    let mut mesh = Mesh::start_release(3, previous, &[("LOGMESH_STORE_SEAL_BYTES", "256KiB")]);
+    roll(Mesh::start_release(3, previous, &[("LOGMESH_STORE_SEAL_BYTES", "256KiB")]), previous, format)
+}
+
+/// Does what [`upgrade`] says with three running nodes of `previous`.
+fn roll(mut mesh: Mesh, previous: &Path, format: DiskFormat) -> (Mesh, usize) {
     let load = Load::new(&mesh);
     std::thread::scope(|scope| {
         scope.spawn(|| load.push_until_done());
@@ -175,6 +198,10 @@ fn upgrade(previous: &Path, format: DiskFormat) -> (Mesh, usize) {
         let _done = SetOnDrop(&load.done);
         load.wait_pushed(PUSHED_BETWEEN);
         for (at, binary) in [(0, None), (1, None), (2, None), (2, Some(previous))] {
+            if binary.is_some() {
+                let private = private_secret::home_file(&mesh);
+                mesh.nodes[at].plan.secret_file.get_or_insert(private);
+            }
             restart_as(&mut mesh, at, binary.map(Path::to_owned));
             load.wait_pushed(PUSHED_BETWEEN);
             for node in &mesh.nodes {
