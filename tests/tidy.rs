@@ -364,6 +364,7 @@ const CRATES: Uses = &[
             "logql",
             "mcp",
             "protocol",
+            "query",
             "runtime",
             "store",
             "template",

@@ -1,6 +1,7 @@
 //! `logmesh backup`: copies the records and the shared state of a running mesh into a directory or a bucket.
 
 mod copy;
+mod erase;
 pub(super) mod link;
 pub(super) mod lost;
 mod make;
@@ -38,7 +39,7 @@ pub(super) struct Backup {
     /// A directory on this host, or s3://BUCKET/PREFIX
     #[arg(long, required = true, value_name = "LOCATION", value_parser = LocationParser)]
     to: Option<Location>,
-    /// Copy everything again, so that the new backup has no records that were erased after an earlier one
+    /// Copy everything again, and use no object of an earlier backup
     #[arg(long)]
     full: bool,
     #[command(flatten)]

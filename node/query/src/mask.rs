@@ -115,7 +115,7 @@ impl Masks {
     }
 
     /// Identifies all erasures.
-    pub(crate) fn erasures(&self) -> Vec<DeletionId> {
+    pub fn erasures(&self) -> Vec<DeletionId> {
         self.erasures.keys().copied().collect()
     }
 

@@ -1,6 +1,7 @@
 //! Backups and restores: a mesh is lost and comes back from a directory or a bucket, despite kills and broken files.
 
 mod archive;
+mod erased;
 mod faults;
 mod mistakes;
 mod pruning;

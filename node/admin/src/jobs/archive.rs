@@ -204,12 +204,7 @@ fn erasure(services: &Services, windows: RangeInclusive<Window>, rows: &[Deletio
     let ids: Vec<_> = rows.iter().map(Deletion::id).collect();
     let eraser = services.deleted.borrow().masks.eraser(&ids).map_err(StepError::Other)?;
     let store = services.store.clone();
-    let rewrite = move |object: &Object| {
-        let may_cover = |extent: &ExtentCopy| eraser.finds_in(&store, extent);
-        object.erase(&may_cover, &|tenant, labels, record| eraser.covers(tenant, labels, record), &|tenant, record| {
-            eraser.blanks(tenant, record)
-        })
-    };
+    let rewrite = move |object: &Object| eraser.erase_object(Some(&store), object);
     Ok(Erasure { windows, ranges: rows.iter().map(Deletion::reach).collect(), rewrite: Arc::new(rewrite) })
 }
 
@@ -231,12 +226,7 @@ fn erase_extents(services: &Services, rows: &[Deletion]) -> Result<Box<Erase>, S
     let ids: Vec<_> = rows.iter().map(Deletion::id).collect();
     let eraser = services.deleted.borrow().masks.eraser(&ids).map_err(StepError::Other)?;
     let store = services.store.clone();
-    Ok(Box::new(move |extent: &ExtentCopy| match !ids.is_empty() && eraser.finds_in(&store, extent) {
-        true => extent.erase(&|tenant, labels, record| eraser.covers(tenant, labels, record), &|tenant, record| {
-            eraser.blanks(tenant, record)
-        }),
-        false => Ok(None),
-    }))
+    Ok(Box::new(move |extent: &ExtentCopy| if ids.is_empty() { Ok(None) } else { eraser.erase_extent(&store, extent) }))
 }
 
 fn stopping() -> StepError {

@@ -28,19 +28,27 @@ pub fn extents(services: Arc<Services>, bytes_max: u64, mut wanted: Vec<Wanted>)
     pieces.flatten().chain(stream::iter([framed(&Head::End).into()]))
 }
 
-/// Returns some of the batches `seqs` from this node's store, or none if it has none that is intact.
+/// Returns some of the batches `seqs` from this node's store, or none if it has none that is intact. They have no
+/// erased records, even if the store still does.
 pub(super) async fn read_here(
     services: &Services,
     segment: SegmentId,
     seqs: SeqSet,
 ) -> Result<Vec<ExtentCopy>, String> {
     let permit = services.transfers.reads.clone().acquire_owned().await.map_err(|_| STOPPING)?;
-    let store = services.store.clone();
+    let (store, masks) = (services.store.clone(), services.deleted.borrow().masks.clone());
     let gathered = spawn_blocking(move || {
         let _permit = permit;
-        store.extents_for_object(&segment, &seqs, READ_BYTES)
+        let mut gathered = store.extents_for_object(&segment, &seqs, READ_BYTES).map_err(|error| error.to_string())?;
+        let eraser = masks.eraser(&masks.erasures())?;
+        for extent in gathered.extents.iter_mut().filter(|_| masks.has_erasures()) {
+            if let Some(erased) = eraser.erase_extent(&store, extent).map_err(|error| error.to_string())? {
+                *extent = erased;
+            }
+        }
+        Ok::<_, String>(gathered)
     });
-    let gathered = gathered.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    let gathered = gathered.await.map_err(|error| error.to_string())??;
     if !gathered.damaged.is_empty() {
         services.mesh.tell(Input::Verified { segment, damaged: gathered.damaged, whole: false }).await;
     }

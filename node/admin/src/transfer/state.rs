@@ -14,11 +14,13 @@ use logmesh_protocol::mesh_settings::{MeshSetting, MeshSettings};
 use logmesh_protocol::policy::{PolicyLimit, PolicyRow};
 use logmesh_protocol::replica::{Durability, Input, Replica};
 use logmesh_protocol::segment::Class;
+use logmesh_query::Masks;
 use logmesh_runtime::announce::MESH_SETTINGS;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::config::show_mesh_setting;
 use logmesh_runtime::policies::PolicyError;
 use logmesh_runtime::snapshot::Snapshot;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::catch_up::note_restore;
@@ -26,6 +28,7 @@ use super::plan::{Facts, Plan};
 use super::takeover::Takeover;
 use super::{TransferError, inventory, peers, problem};
 use crate::changes::{Author, Change, ChangeError, Subject, Turn, show_terms};
+use crate::quotes::{Quote, examine};
 use crate::services::Services;
 
 /// The client that restores a snapshot.
@@ -48,7 +51,20 @@ pub async fn snapshot(services: &Services) -> Result<Snapshot, TransferError> {
     let lost = "this node has lost its delete requests, and waits for those of the others; use another node";
     let keys = services.forwarders.keys(&services.policies);
     let forwarders = services.forwarders.roster.lock().expected(&keys);
-    Ok(Snapshot { forwarders, ..snapshot.ok_or_else(|| TransferError::Unavailable(lost.to_owned()))? })
+    let snapshot = Snapshot { forwarders, ..snapshot.ok_or_else(|| TransferError::Unavailable(lost.to_owned()))? };
+    Ok(spawn_blocking(move || without_quotes(snapshot)).await.map_err(|_| PolicyError::Stopping)?)
+}
+
+/// Removes the quotes of erased records from the policies. The mesh may not have done so yet.
+fn without_quotes(mut snapshot: Snapshot) -> Snapshot {
+    let masks = Masks::new(&snapshot.deletions);
+    let rows = snapshot.policies.rows().filter(|_| masks.has_erasures());
+    let replaced = Vec::from_iter(rows.filter_map(|row| match examine(&masks, row)? {
+        Quote::Replaced(row) => Some(row),
+        Quote::Stays => None,
+    }));
+    snapshot.policies.merge(replaced);
+    snapshot
 }
 
 /// Restores a snapshot. The future must not be cancelled, like that of every [`Turn`].

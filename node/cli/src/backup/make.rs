@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use logmesh_api::transfer::{Batches, Inventory};
-use logmesh_protocol::deletion::{Deletion, ROWS_MAX};
+use logmesh_protocol::deletion::{Deletion, DeletionTable, ROWS_MAX};
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_runtime::snapshot::{self, Snapshot, Stamp};
@@ -14,6 +14,7 @@ use logmesh_store::object::Name;
 use parking_lot::Mutex;
 
 use super::copy::Round;
+use super::erase::erase;
 use super::link::{Link, Setback};
 use super::manifest::{Entry, Manifest, batches_of};
 use super::prune::UNFINISHED_KEPT;
@@ -70,8 +71,9 @@ impl Making<'_> {
         site.put(&unfinished.name(snapshot::PREFIX), bytes)?;
 
         let mut objects = self.reusable(&contents, (&previous, &broken), (&inventory, &first_state))?;
+        self.erase_reused(&contents, &mut objects, &previous, &first_state)?;
         let reused = objects.len();
-        let (inventory, goal, gaps) = self.copy(inventory, &mut objects)?;
+        let (inventory, goal, mut gaps) = self.copy(inventory, &mut objects)?;
         let mut state = link.insist(Link::snapshot)?;
         state.deletions.merge(first_state.deletions.rows().cloned());
         state.deletions.merge(forgotten(&previous, &state, &objects[..reused]));
@@ -79,10 +81,13 @@ impl Making<'_> {
         // An incomplete backup keeps what the one before had, because it may be on a node that is away.
         let is_archived = |entry: &Entry| inventory.archived.contains_key(&hour_of(&entry.name));
         objects.retain(|entry| !gaps.is_empty() || entry.batches.overlaps(&goal) || is_archived(entry));
+        let mut applied = first_state.deletions;
+        applied.merge(previous.state.deletions.rows().cloned());
+        gaps.extend(erase((site, &contents), &mut objects, &state.deletions, &applied)?.iter().map(|it| site.show(it)));
         objects.sort_by_key(|entry| (entry.name.window, entry.name));
         objects.dedup_by_key(|entry| entry.name);
         let (archived_hours, lacking_hours) = (inventory.archived.len(), hours_only_archived(&inventory, &objects));
-        let manifest = Manifest { gaps, members: inventory.members, state, objects };
+        let manifest = Manifest { gaps, members: inventory.members, state, objects, is_erased: true };
         let stamp = site.put_manifest(began, &manifest)?;
         if lock.is_none() {
             self.check_objects(&stamp, &manifest)?;
@@ -154,6 +159,27 @@ impl Making<'_> {
             Ok::<_, Failure>(())
         })?;
         Ok(objects.into_inner())
+    }
+
+    /// Applies the erasures that the earlier objects may not have seen. The nodes apply them to all that they send.
+    fn erase_reused(
+        &self,
+        contents: &Contents,
+        objects: &mut Vec<Entry>,
+        previous: &Manifest,
+        state: &Snapshot,
+    ) -> Result<(), Failure> {
+        let mut table = state.deletions.clone();
+        table.merge(previous.state.deletions.rows().cloned());
+        let erased =
+            BTreeSet::from_iter(previous.objects.iter().filter(|_| previous.is_erased).map(|entry| entry.name));
+        let mut others = Vec::from_iter(objects.extract_if(.., |entry| !erased.contains(&entry.name)));
+        for (objects, applied) in [(&mut *objects, &previous.state.deletions), (&mut others, &DeletionTable::new())] {
+            let faults = self.progress.time("erase", || erase((self.site, contents), objects, &table, applied))?;
+            faults.iter().for_each(|fault| self.progress.warn(&self.site.show(fault)));
+        }
+        objects.append(&mut others);
+        Ok(())
     }
 
     /// Adds objects until they have all batches of a complete inventory, or the time for retries is over. Returns the last

@@ -19,6 +19,8 @@ pub(crate) struct Manifest {
     /// The state at the end of the backup. Its deletions include those that the mesh has forgotten, but the objects need.
     pub(crate) state: Snapshot,
     pub(crate) objects: Vec<Entry>,
+    /// Whether the objects are known to have no records of the erasures in `state`.
+    pub(crate) is_erased: bool,
 }
 
 /// An object and its contents.
@@ -42,7 +44,8 @@ impl Manifest {
         for Entry { name, bytes, batches } in &self.objects {
             put_bytes(&mut plain, &codec::encode(VERSION, &(name.to_string(), bytes, batches)));
         }
-        [vec![VERSION], zstd::bulk::compress(&plain, 1).expect("zstd compresses any bytes")].concat()
+        let frame = zstd::bulk::compress(&plain, 1).expect("zstd compresses any bytes");
+        [&[VERSION][..], &frame, if self.is_erased { ERASED } else { &[] }].concat()
     }
 
     /// Returns `None` for the manifest of a later release.
@@ -56,7 +59,7 @@ impl Manifest {
             let (name, bytes, batches): (String, _, _) = codec::decode(VERSION, take_bytes(&mut input).ok()?).ok()?;
             objects.push(Entry { name: Name::parse(&name)?, bytes, batches });
         }
-        Some(Self { gaps, members, state, objects })
+        Some(Self { gaps, members, state, objects, is_erased: bytes.ends_with(ERASED) })
     }
 }
 
@@ -74,6 +77,8 @@ pub(crate) fn batches_of<'a>(objects: impl IntoIterator<Item = &'a Entry>) -> Ba
 /// Maximum size of a manifest after decompression. It suffices for several million objects.
 const PLAIN_BYTES_MAX: u64 = 1 << 30;
 const VERSION: u8 = 1;
+/// A skippable frame (RFC 8878, section 3.1.2), which releases without [`Manifest::is_erased`] ignore.
+const ERASED: &[u8] = b"\x50\x2a\x4d\x18\x06\0\0\0erased";
 
 #[cfg(test)]
 mod tests {
@@ -94,7 +99,8 @@ mod tests {
         let head: [&[u8]; 3] = [b"\x28\x01\x01\x04away\x01", &[1; 32], b"\x05\x01\x02\x01\0\0"];
         let entry: [&[u8]; 5] = [b"\x91\x01\x01\x58", text.as_bytes(), &[7, 1], &[0; 50], &[2, 4, 3]];
         assert_eq!(zstd::decode_all(&bytes[1..]).unwrap(), [head.concat(), entry.concat()].concat());
-        assert_eq!(Manifest::decode(&bytes), Some(manifest));
+        let erased = Manifest { is_erased: true, ..manifest.clone() };
+        assert_eq!([&bytes, &erased.encode()].map(|bytes| Manifest::decode(bytes)), [Some(manifest), Some(erased)]);
         assert!((0..bytes.len()).all(|length| Manifest::decode(&bytes[..length]).is_none()));
     }
 }

@@ -71,11 +71,11 @@ pub(super) fn list(site: &Site) -> Result<Exit, Failure> {
 }
 
 pub(super) fn prune(site: &Site, keep: Keep, consent: Consent) -> Result<Exit, Failure> {
-    let _lock = site.lock()?;
+    let lock = site.lock()?;
     let (notes, contents) = (site.prunes()?, backups(site)?);
     let mut plan = Plan::new(site, &contents, keep)?;
     plan.released.extend(notes.values().flatten());
-    let (objects, removed) = (plan.unneeded(site, &contents, keep)?, &plan.removed);
+    let (objects, removed) = (plan.unneeded(site, &contents, keep, lock.is_some())?, &plan.removed);
     let bytes = human_bytes(objects.iter().map(|name| contents.objects[name].bytes).sum());
     let (backups, count) = (contents.manifests.len(), human_count(objects.len() as u64));
     say(&format!("{} of {backups} backups and {count} objects with {bytes} are no longer needed\n", removed.len()));
@@ -141,11 +141,13 @@ impl Plan {
 
     /// Returns the objects that only removed backups need, and old unlisted ones whose batches the backups have. The other
     /// unlisted ones are *strays*. They may be all that is left of a backup, or belong to an archive that has lost its marker.
-    fn unneeded(&self, site: &Site, contents: &Contents, keep: Keep) -> Result<Vec<Name>, Failure> {
+    ///
+    /// If the location `is_locked`, no backup runs, so only strays must be old. The others may have erased records.
+    fn unneeded(&self, site: &Site, contents: &Contents, keep: Keep, is_locked: bool) -> Result<Vec<Name>, Failure> {
         let unused = contents.objects.keys().copied().filter(|name| !self.used.contains(name));
         let (mut unneeded, unlisted): (Vec<Name>, Vec<Name>) = unused.partition(|name| self.released.contains(name));
         let strays = Mutex::new(BTreeSet::new());
-        in_parallel(unlisted.iter().filter(|_| keep.strays), |name| {
+        in_parallel(&unlisted, |name| {
             if !site.entry(name, &contents.objects[name])?.is_ok_and(|it| it.batches.without(&self.batches).is_empty())
             {
                 strays.lock().insert(*name);
@@ -153,7 +155,9 @@ impl Plan {
             Ok::<_, Failure>(())
         })?;
         let strays = strays.into_inner();
-        if strays.iter().any(|name| self.archived.contains(&Hour { class: name.class, window: name.window })) {
+        if keep.strays
+            && strays.iter().any(|name| self.archived.contains(&Hour { class: name.class, window: name.window }))
+        {
             return Err(Failure::NotDone(format!(
                 "nothing was removed: {} has archived hours that no backup lists, so it may be an archive that lacks its marker \
                  {ARCHIVE_ID}. Only if it is no mesh's archive.location, add --unlisted, which removes them",
@@ -163,8 +167,8 @@ impl Plan {
         let newest =
             contents.manifests.values().next_back().and_then(|copies| copies.iter().map(|it| it.modified).min());
         let is_old = |name: &Name| contents.objects[name].modified.checked_add(UNFINISHED_KEPT) < newest;
-        let (kept, needless): (Vec<Name>, Vec<Name>) =
-            unlisted.into_iter().filter(is_old).partition(|name| strays.contains(name));
+        let due = unlisted.into_iter().filter(|name| is_old(name) || is_locked && !strays.contains(name));
+        let (kept, needless): (Vec<Name>, Vec<Name>) = due.partition(|name| keep.strays && strays.contains(name));
         if !kept.is_empty() {
             let objects = counted(kept.len(), "object");
             warn(&format!(

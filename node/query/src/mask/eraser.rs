@@ -13,7 +13,7 @@ use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::recorder::{AUDIT_TENANT, RESERVED_TENANTS};
-use logmesh_store::object::ExtentCopy;
+use logmesh_store::object::{ExtentCopy, Object, ObjectError};
 use logmesh_store::{Blanked, Foreign, Hiding, ScanRequest, Store};
 
 use super::Mask;
@@ -72,12 +72,34 @@ impl Eraser {
         Some(blanked)
     }
 
+    /// Returns an extent without the erased records and texts, or `None` if it has none.
+    pub fn erase_extent(&self, store: &Store, extent: &ExtentCopy) -> Result<Option<ExtentCopy>, ObjectError> {
+        if !self.finds_in(Some(store), extent) {
+            return Ok(None);
+        }
+        extent.erase(&|tenant, labels, record| self.covers(tenant, labels, record), &|tenant, record| {
+            self.blanks(tenant, record)
+        })
+    }
+
+    /// Like [`Eraser::erase_extent`], for an object. Without a store, it rebuilds each extent whose tenants and times may be covered.
+    pub fn erase_object(&self, store: Option<&Store>, object: &Object) -> Result<Option<Object>, ObjectError> {
+        object.erase(
+            &|extent| self.finds_in(store, extent),
+            &|tenant, labels, record| self.covers(tenant, labels, record),
+            &|tenant, record| self.blanks(tenant, record),
+        )
+    }
+
     /// Like [`Eraser::finds`], for an extent in memory.
-    pub fn finds_in(&self, store: &Store, extent: &ExtentCopy) -> bool {
+    fn finds_in(&self, store: Option<&Store>, extent: &ExtentCopy) -> bool {
         let Ok(summary) = extent.summary() else { return true };
-        let finds = |foreign| self.finds(&store.scanning(foreign), &extent.id.segment, &extent.id.seqs());
+        let finds = |store: &Store| {
+            let finds = |foreign| self.finds(&store.scanning(foreign), &extent.id.segment, &extent.id.seqs());
+            Foreign::of_extent(extent).map_or(true, finds)
+        };
         summary.tenants.iter().any(|tenant| self.may_cover(tenant, summary.first, summary.last))
-            && Foreign::of_extent(extent).map_or(true, finds)
+            && store.is_none_or(finds)
     }
 
     /// Returns whether these batches may have covered records. Like a query, reads only the blocks that can have them.
