@@ -24,7 +24,7 @@ use super::client::{Answer, Client, ClientError, Target};
 use super::consent::ask;
 use super::entries::{self, Direction, Output, StreamEntries, local_time};
 use super::output::{Paint, human_count, printable, stderr, stdout, table, warn};
-use super::period::{Period, now};
+use super::period::{HasStart, Period, now};
 use super::query::error::located;
 use super::shortening::Shortening;
 use super::{Exit, Failure, scope};
@@ -49,6 +49,8 @@ pub(super) struct Delete {
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true, conflicts_with = "to")]
     text: Option<String>,
     #[command(flatten)]
+    has_start: HasStart,
+    #[command(flatten)]
     period: Period,
     /// Delete without asking
     #[arg(long, short)]
@@ -56,7 +58,8 @@ pub(super) struct Delete {
     /// Only show the entries, and delete nothing
     #[arg(long, requires = "selection", conflicts_with = "action")]
     dry_run: bool,
-    /// Erase the entries at once. This needs an admin, and cannot be undone
+    /// Erase the entries at once, and keep the query secret if it can be. This needs an admin, and cannot be undone. Without
+    /// --since or --from, the command exits with 4 if older entries match too
     #[arg(long, conflicts_with = "action")]
     now: bool,
     /// Keep the query out of lists and the audit trail, and store only hashes of its texts
@@ -125,29 +128,84 @@ impl Delete {
     }
 
     fn delete(&self, node: &Node<'_>, logql: &str) -> Result<Exit, Failure> {
+        let range = self.range()?;
+        if self.text.is_some() {
+            writeln!(stdout(), "{TEXT_NOTICE}")?;
+        }
+        let has_entries = self.show_entries(&range, self.preview(node, logql, &range)?)?;
+        let older = (self.text.is_none() && !self.has_start.0).then(|| self.older(node, logql, range.start)).flatten();
+        older.iter().for_each(|older| warn(older));
+        let done = if older.is_some() && self.now && !self.dry_run { Exit::Incomplete } else { Exit::Done };
+        if !has_entries {
+            return Ok(done);
+        }
+        let question = if self.now { erase_question() } else { format!("Delete them {}?", scope::nodes()) };
+        if self.dry_run || (!self.yes && !confirmed(&question)?) {
+            writeln!(stdout(), "nothing was deleted")?;
+            return Ok(if self.dry_run { Exit::Done } else { Exit::Failed });
+        }
+        self.submit(node, logql, &range).map(|()| done)
+    }
+
+    /// Returns the first and the last time to delete. As in a query, `--to` itself is not included.
+    fn range(&self) -> Result<TimeRange, Failure> {
         let mut range = self.period.range(now());
         range.start = range.start.max(Timestamp::default());
         if (range.start..range.end).contains(&now()) {
             warn("the deletion of a query ends now; entries that are dated later stay, unless you use --text");
             range.end = now();
+        } else if self.period.to.is_some() {
+            range.end = range.end.saturating_sub(Duration::from_nanos(1));
         }
-        let [start, end] = [range.start, range.end].map(seconds);
+        let empty = || Failure::Usage("the time range is empty: --from is later than --to, or equal to it".to_owned());
+        (range.start <= range.end).then_some(range).ok_or_else(empty)
+    }
+
+    /// Returns the parameters that select the entries. The times are in seconds.
+    fn selection<'a>(&self, logql: &'a str, [start, end]: &'a [String; 2]) -> Vec<(&'static str, &'a str)> {
         // Without `secret`, an older node would copy a text to its audit trail.
         let last = if self.text.is_some() { ("secret", "true") } else { ("end", end.as_str()) };
-        let parameters = [(self.parameter(), logql), ("start", &start), last];
-        if !self.show_entries(node, &range, &parameters)? {
-            return Ok(Exit::Done);
+        vec![(self.parameter(), logql), ("start", start.as_str()), last]
+    }
+
+    /// Returns the entries that a request would delete. Keeps its query out of the audit trail if the request does.
+    fn preview(&self, node: &Node<'_>, logql: &str, range: &TimeRange) -> Result<Preview, Failure> {
+        let is_secret = self.secret || self.text.is_some();
+        if !is_secret && !self.now {
+            return node.preview(logql, range);
         }
-        let mut out = stdout();
-        let question = if self.now { erase_question() } else { format!("Delete them {}?", scope::nodes()) };
-        if self.dry_run || (!self.yes && !confirmed(&question)?) {
-            writeln!(out, "nothing was deleted")?;
-            return Ok(if self.dry_run { Exit::Done } else { Exit::Failed });
+        match node.post(PREVIEW_PATH, &self.selection(logql, &[range.start, range.end].map(seconds))) {
+            // Not every query can be secret.
+            Err(Failure::Client(ClientError::Refused { status: 400, .. })) if !is_secret => node.preview(logql, range),
+            answer => Ok(answer?.json(&node.client)?),
         }
+    }
+
+    /// Returns a sentence about the matching entries before `start`, unless there are none.
+    fn older(&self, node: &Node<'_>, logql: &str, start: Timestamp) -> Option<String> {
+        let (end, length) = (start.saturating_sub(Duration::from_nanos(1)), Duration::from_hours(24 * OLDER_DAYS_MAX));
+        let range = TimeRange { start: end.saturating_sub(length).max(Timestamp::default()), end };
+        let (before, advice) = (local_time(start.as_nanos()), "to delete them too, add --since or --from");
+        match self.preview(node, logql, &range) {
+            Ok(Preview { count: Some(0), complete: true, .. }) => None,
+            Ok(Preview { count: Some(count @ 1..), .. }) => {
+                let entries = if count == 1 { "older entry matches and stays" } else { "older entries match and stay" };
+                Some(format!(
+                    "{} {entries}, from before {before}; {advice}, such as --since {OLDER_DAYS_MAX}d",
+                    human_count(count)
+                ))
+            }
+            Ok(_) | Err(_) => Some(format!("older entries may match and stay, from before {before}; {advice}")),
+        }
+    }
+
+    fn submit(&self, node: &Node<'_>, logql: &str, range: &TimeRange) -> Result<(), Failure> {
+        let times = [range.start, range.end].map(seconds);
+        let mut parameters = self.selection(logql, &times);
         let (answer, made) = if self.now || self.secret || self.text.is_some() {
-            let flags = [("now", self.now), ("secret", self.secret)]
-                .map(|(name, is_on)| (name, if is_on { "true" } else { "false" }));
-            let answer = node.post(STATUS_PATH, &[&parameters[..], &flags].concat())?;
+            let flags = [("now", self.now), ("secret", self.secret)];
+            parameters.extend(flags.into_iter().filter_map(|(name, is_on)| is_on.then_some((name, "true"))));
+            let answer = node.post(STATUS_PATH, &parameters)?;
             let made: RequestProgress = answer.json(&node.client)?;
             (answer, Some(made.request))
         } else {
@@ -160,23 +218,12 @@ impl Delete {
             Some(id) => format!("; to undo this within 24 hours, run `logmesh delete --undo {id}`{tenant}"),
             None => String::new(),
         };
-        writeln!(out, "deleted {}{next}", node.reach(&answer))?;
-        Ok(Exit::Done)
+        Ok(writeln!(stdout(), "deleted {}{next}", node.reach(&answer))?)
     }
 
     /// Prints the number of entries that a request would delete, and some of them. Returns false if there are none.
-    fn show_entries(&self, node: &Node<'_>, range: &TimeRange, request: &[(&str, &str); 3]) -> Result<bool, Failure> {
-        let (logql, mut out) = (request[0].1, stdout().with_colours(true));
-        if range.end < range.start {
-            return Err(Failure::Usage("the time range is empty: --from is later than --to".to_owned()));
-        }
-        if self.text.is_some() {
-            writeln!(out, "{TEXT_NOTICE}")?;
-        }
-        let preview = match self.secret || self.text.is_some() {
-            true => node.post(PREVIEW_PATH, request)?.json(&node.client)?,
-            false => node.preview(logql, range)?,
-        };
+    fn show_entries(&self, range: &TimeRange, preview: Preview) -> Result<bool, Failure> {
+        let mut out = stdout().with_colours(true);
         let [start, end] = [range.start, range.end].map(|time| local_time(time.as_nanos()));
         let Preview { count: Some(count), complete, examples } = preview else {
             let why =
@@ -406,6 +453,8 @@ Examples:
 const ALWAYS: &str = "36500d";
 const TEXT_NOTICE: &str = "Besides the following entries, this covers those that have the text in an escaped form or lack the label \
     service_name. Its erasure also blanks the text in the audit trail, alerts, views, dashboards, silences and baselines.";
+/// How far back the command looks for older entries. By default, a query can cover ten years.
+const OLDER_DAYS_MAX: u64 = 3_600;
 /// Maximum size of a query that is read. The node accepts much less.
 const INPUT_BYTES_MAX: u64 = 16 << 10;
 /// Maximum time to wait for an answer. Longer than any sensible `query.timeout`.

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use jiff::tz::TimeZone;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::config::{parse_duration, show_duration};
@@ -33,6 +34,31 @@ impl Period {
     pub(super) fn parameters(&self) -> Vec<(&'static str, String)> {
         let start = self.from.map_or_else(|| ("since", show_duration(self.since)), |from| ("start", from.to_string()));
         [start].into_iter().chain(self.to.map(|to| ("end", to.to_string()))).collect()
+    }
+}
+
+/// Whether the user has chosen the start of the [`Period`] of the same command. Declare it before the period, which
+/// takes its arguments out of the matches.
+#[derive(Debug)]
+pub(super) struct HasStart(pub(super) bool);
+
+impl FromArgMatches for HasStart {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self(["since", "from"].iter().any(|id| matches.value_source(id) == Some(ValueSource::CommandLine))))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|new| *self = new)
+    }
+}
+
+impl Args for HasStart {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
     }
 }
 

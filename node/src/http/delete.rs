@@ -18,7 +18,8 @@ use logmesh_access::Right;
 use logmesh_analysis::words::all_streams;
 use logmesh_api::deletions::{DeleteRequest, DeleteStatus, SECRET_QUERY};
 use logmesh_logql::{
-    LineFilter, LineOp, LinePattern, LogExpr, Stage, parse_request, parse_timestamp, with_lower_keywords,
+    FormatValue, LabelFormat, LabelPick, LineFilter, LineOp, LinePattern, LogExpr, Stage, parse_request,
+    parse_timestamp, with_lower_keywords,
 };
 use logmesh_protocol::deletion::{self, Deletion, DeletionId};
 use logmesh_protocol::replica::{Input, RequestStage, RequestStatus};
@@ -110,10 +111,14 @@ fn read_text(app: &App, caller: &Caller, params: &Params, text: &str) -> Result<
     ))
 }
 
-/// Returns a query whose line filters also see labels and metadata.
+/// Returns a query whose line filters also see labels and metadata. It returns the lines as they are.
 fn in_whole_entry(mut log: LogExpr) -> LogExpr {
-    let template = "{{ __line__ }}{{ range $name, $value := . }} {{ $name }} {{ $value }}{{ end }}";
-    log.stages.insert(0, Stage::LineFormat(template.to_owned()));
+    let labels = format!("{{{{ if ne $name `{LINE_LABEL}` }}}} {{{{ $name }}}} {{{{ $value }}}}{{{{ end }}}}");
+    let template = ["{{ __line__ }}{{ range $name, $value := . }}", &labels, "{{ end }}"].concat();
+    let line = LabelFormat { label: LINE_LABEL.to_owned(), value: FormatValue::Template("{{ __line__ }}".to_owned()) };
+    log.stages.splice(..0, [Stage::LabelFormat(vec![line]), Stage::LineFormat(template)]);
+    log.stages.push(Stage::LineFormat(format!("{{{{ .{LINE_LABEL} }}}}")));
+    log.stages.push(Stage::Drop(vec![LabelPick::Name(LINE_LABEL.to_owned())]));
     log
 }
 
@@ -241,9 +246,10 @@ fn seconds(text: &str) -> Option<Timestamp> {
     Some(Timestamp::from_nanos(whole.checked_mul(1_000_000_000)?.checked_add(nanos)?))
 }
 
+/// Returns a request as lists show it. Its query quotes the records, so it ends with them.
 fn show(RequestStatus { id, row, stage, .. }: &RequestStatus, texts: &Texts) -> DeleteRequest {
-    let plain = without_comments(&row.query);
-    let mut query = if row.is_secret() { SECRET_QUERY } else { plain }.to_owned();
+    let is_hidden = row.is_secret() || matches!(stage, RequestStage::Erasing | RequestStage::Erased);
+    let mut query = if is_hidden { SECRET_QUERY } else { without_comments(&row.query) }.to_owned();
     texts.blank(&mut query);
     DeleteRequest {
         request_id: id.to_string(),
@@ -281,6 +287,8 @@ const SPREAD_WAIT: Duration = Duration::from_secs(1);
 const SPREAD_POLL: Duration = Duration::from_millis(10);
 const HOUR: Duration = Duration::from_secs(3600);
 const FORM_BYTES_MAX: usize = 64 << 10;
+/// Keeps the line while a query tests the whole entry.
+const LINE_LABEL: &str = "logmesh_line";
 /// Maximum length of a text.
 const TEXT_BYTES_MAX: usize = 2 << 10;
 

@@ -1,5 +1,6 @@
 //! Erasure: the bytes of a deleted line leave every file of every node.
 
+mod commands;
 mod costs;
 mod indexed;
 mod places;

@@ -47,7 +47,7 @@ pub(super) fn show(ErasureStatus { requests, remains, untouched }: &ErasureStatu
         ))
     }));
     if requests.iter().any(|progress| !progress.secret) {
-        lines.push("The query of a deletion stays on the disks, unless it was made with --secret.".to_owned());
+        lines.push("The query of a deletion stays on the disks, unless it was made with --secret, or with --now and could be secret.".to_owned());
     }
     // Places with findings come first.
     for place in untouched.iter().filter(|it| it.found).chain(untouched.iter().filter(|it| !it.found)) {

@@ -19,7 +19,7 @@ use logmesh_query::{Scope, Texts};
 use logmesh_runtime::clock::rfc3339;
 use logmesh_runtime::facts::erases_texts;
 
-use super::{Request, find, in_whole_entry, read, read_deletion, show, stopping, untouched};
+use super::{Request, find, in_whole_entry, read, read_deletion, read_selection, show, stopping, untouched};
 use crate::app::{App, SharedApp};
 use crate::http::caller::Caller;
 use crate::http::params::Params;
@@ -27,8 +27,14 @@ use crate::http::refusal::Refused;
 
 /// `POST /logmesh/v1/deletions`
 pub(in crate::http) async fn create(State(app): State<SharedApp>, request: Request) -> Result<Response, Refused> {
-    let (caller, params) = read(request).await?;
+    let (caller, mut params) = read(request).await?;
     let is_now = params.flag("now")?;
+    if is_now && !params.contains("secret") {
+        // A plain query would keep the erased text in the audit trail, on all disks and in backups.
+        let secret = params.clone().with("secret", "true");
+        caller.audit(&secret);
+        params = if read_selection(&secret).is_ok() { secret } else { params };
+    }
     if is_now && !caller.grant().has(Right::Admin) {
         return Err(Refused::new(
             StatusCode::FORBIDDEN,
@@ -111,23 +117,23 @@ pub(in crate::http) async fn preview(State(app): State<SharedApp>, request: Requ
     app.limiter.readers(&scope.charged).start_request()?;
     caller.audit_in_full();
     if !Texts::is_of(&deletion) {
-        return Ok(Json(search(&app, (&caller, &scope), [log.clone(), log], (*start, *end)).await?));
+        return Ok(Json(search(&app, (&caller, &scope), log, (*start, *end)).await?));
     }
-    let counted = in_whole_entry(log.clone());
     let start = end.saturating_sub(PREVIEWED_MAX).max(*start);
     // A search that exceeds a limit must not prevent the deletion.
-    Ok(Json(search(&app, (&caller, &scope), [counted, log], (start, *end)).await.unwrap_or_default()))
+    Ok(Json(search(&app, (&caller, &scope), in_whole_entry(log), (start, *end)).await.unwrap_or_default()))
 }
 
-/// Counts the entries of one query, and returns the newest of another.
+/// Counts the entries of a query, and returns the newest.
 async fn search(
     app: &App,
     (caller, scope): (&Caller, &Scope),
-    [counted, log]: [LogExpr; 2],
+    log: LogExpr,
     (start, end): (Timestamp, Timestamp),
 ) -> Result<Preview, Refused> {
     let nanosecond = Duration::from_nanos(1);
-    let count = parse(&count_query(counted, start, end)).map_err(|error| Refused::bad_request(error.to_string()))?;
+    let count =
+        parse(&count_query(log.clone(), start, end)).map_err(|error| Refused::bad_request(error.to_string()))?;
     let (counted, completeness) = app.queries.evaluate(scope, &count, &QueryParams::instant(end)).await?;
     let count = match counted {
         QueryResult::Vector(samples) => samples.first().map_or(0, |sample| sample.value as u64),

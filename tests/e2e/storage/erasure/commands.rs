@@ -1,0 +1,83 @@
+//! `logmesh delete` erases what it shows, and names what it leaves.
+
+use std::collections::BTreeSet;
+
+use logmesh_store::damage::search;
+use serde_json::json;
+
+use super::{HOUR_NANOS, MARKER, is_erased, wait_status};
+use crate::harness::{Mesh, Weight, count, find_all, now_nanos};
+
+#[test]
+fn the_default_hour_names_older_matches() {
+    let _turn = Weight::Light.turn();
+    let (mesh, now) = (Mesh::start(1, &[]), now_nanos());
+    let (client, query) = (mesh.client(0), format!("{{app=`shop`}}|=`{MARKER}`"));
+    client.push(
+        &json!({ "app": "shop" }),
+        [0, 2, 50].map(|hours| [(now - hours * HOUR_NANOS).to_string(), MARKER.into()]),
+    );
+    let older = "2 older entries match and stay";
+    assert!(client.run(&format!("delete {query} --dry-run")).contains(older));
+    let said = client.run_expecting(4, &format!("delete {query} --now --yes"));
+    assert!(said.contains("1 entry from") && said.contains(older), "{said}");
+    assert!(client.run_expecting(4, &format!("delete {query} --now --yes")).contains(older), "the hour is empty now");
+    assert!(!client.run(&format!("delete {query} --since 3h --now --yes")).contains("older"));
+    client.run(&format!("delete {query} --since 3600d --now --yes"));
+    assert!(!client.run(&format!("delete {query} --now --yes")).contains("older"));
+}
+
+#[test]
+fn an_erased_query_leaves_the_list_and_an_immediate_one_reaches_no_disk() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]);
+    let client = mesh.client(0);
+    client.push(
+        &json!({ "app": "shop" }),
+        [MARKER, "waited", "from 10.1.2.3"].map(|it| [now_nanos().to_string(), it.into()]),
+    );
+    client.run(&format!("delete {{app=`shop`}}|=`{MARKER}` --now --yes"));
+    assert!(!client.run("delete --list").contains(MARKER));
+    wait_status(&mesh.nodes[0], is_erased);
+    assert_eq!(search(mesh.directory(), MARKER), BTreeSet::new());
+
+    let said = client.run("delete {app=`shop`}|=`waited` --yes");
+    let id = said.split("--undo ").nth(1).and_then(|rest| rest.split('`').next()).unwrap();
+    assert!(client.run("delete --list").contains("waited"));
+    client.run(&format!("delete --erase {id} --yes"));
+    // This query cannot be secret.
+    client.run("delete {app=`shop`}|=ip(`10.1.2.3`) --now --yes");
+    let listed = client.run("delete --list") + &client.run("delete --status");
+    assert!(!listed.contains("waited") && !listed.contains("10.1.2.3"), "{listed}");
+    assert_eq!(count(&client, "{app=`shop`}"), 0);
+}
+
+#[test]
+fn a_deletion_has_the_range_of_the_same_query() {
+    let _turn = Weight::Light.turn();
+    let (mesh, from) = (Mesh::start(1, &[]), now_nanos() - HOUR_NANOS);
+    let (client, to) = (mesh.client(0), from + 1_000_000_000);
+    let entries = [(from - 1, "before"), (from, "first"), (to - 1, "last"), (to, "after")];
+    client.push(&json!({ "app": "shop" }), entries.map(|(at, line)| [at.to_string(), line.into()]));
+    let selection = format!("{{app=`shop`}} --from {from} --to {to}");
+    assert_eq!(client.output_of(&format!("query {selection} --output raw")).unwrap(), "last\nfirst\n");
+    assert!(client.run(&format!("delete {selection} --now --yes")).contains("2 entries"));
+    assert_eq!(Vec::from_iter(find_all(&client, "{app=`shop`}").lines.into_keys()), ["after", "before"]);
+}
+
+#[test]
+fn the_preview_of_a_text_shows_it_in_labels_and_metadata() {
+    let _turn = Weight::Light.turn();
+    let (mesh, at) = (Mesh::start(1, &[]), now_nanos().to_string());
+    let client = mesh.client(0);
+    client.push(&json!({ "app": "shop", "account": MARKER }), json!([[at, "in a label"]]));
+    let values =
+        json!([[at, "in metadata", { "typed": MARKER }], [at, format!("in the line {MARKER}")], [at, "other"]]);
+    client.push(&json!({ "app": "shop" }), values);
+    let said = client.run(&format!("delete --text {MARKER} --dry-run"));
+    let shown = Vec::from_iter(said.lines().filter(|line| line.contains(MARKER)));
+    assert!(said.contains("3 entries") && shown.len() == 3 && !said.contains("logmesh_line"), "{said}");
+    for end in ["} in a label", "} in metadata", &format!("}} in the line {MARKER}")] {
+        assert!(shown.iter().any(|line| line.ends_with(end)), "{end}: {said}");
+    }
+}
