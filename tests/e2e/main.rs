@@ -86,6 +86,7 @@ mod mesh {
 /// The ways in which logs are read.
 mod query {
     pub(crate) mod assistants;
+    pub(crate) mod cuts;
     pub(crate) mod grafana;
     pub(crate) mod reads;
     pub(crate) mod selectors;

@@ -19,7 +19,8 @@ use logmesh_runtime::config::{parse_duration, show_duration};
 
 use self::error::located;
 use self::hints::Asked;
-use self::pages::{PAGE_ENTRIES_MAX, Pages};
+pub(super) use self::pages::read_forward;
+use self::pages::{Edge, PAGE_ENTRIES_MAX, Pages};
 pub(super) use self::replies::get_when_ready;
 use self::replies::{Found, Part, Replies, Reply, Request, Route, Summary};
 pub(super) use self::waiting::Waiting;
@@ -71,7 +72,7 @@ pub(super) struct Query {
     output: Output,
     #[command(flatten)]
     shortening: Shortening,
-    /// Print the whole response of the node as JSON
+    /// Print the whole response of the node as JSON. Its `warnings` also say if --limit has cut it
     #[arg(long, conflicts_with = "output")]
     json: bool,
     /// After the result, print to the standard error how the query was answered: the blocks skipped and why, the columns
@@ -127,7 +128,9 @@ impl Query {
         }
         warn_of_arithmetic(&self.logql);
         let (parameters, waiting) = (self.parameters(now()), Waiting::begin());
-        let Some((last, count)) = self.print_all(&client, &parameters, &waiting)? else { return Ok(Exit::Incomplete) };
+        let Some((last, count, cut)) = self.print_all(&client, &parameters, &waiting)? else {
+            return Ok(Exit::Incomplete);
+        };
         let took = waiting.end();
         self.shortening.explain();
         if count == 0 {
@@ -135,10 +138,8 @@ impl Query {
             let why = why.or_else(|| self.explain_no_data(&client, &parameters));
             let why = why.map_or_else(String::new, |why| format!(": {why}"));
             warn(&format!("the query found no data in this time range{why}"));
-        } else if count > self.limit && matches!(last.data.found, Found::Streams(_)) {
-            let kept = if self.direction == Direction::Backward { "newest" } else { "oldest" };
-            warn(&format!("there are more entries; these are the {kept} {} (--limit)", human_count(self.limit)));
         }
+        cut.iter().for_each(|cut| warn(cut));
         if self.explain {
             let names = NodeNames::of(&client, tenant.as_deref());
             write!(stderr(), "{}", explain::show(last.data.stats.explain.as_ref(), &names))?;
@@ -159,8 +160,6 @@ impl Query {
         client: &'a Client,
         parameters: &'a [(&'static str, String)],
     ) -> Result<Replies<'a>, Failure> {
-        // One more entry than the limit shows whether there are more.
-        let spare = u64::from(!self.json && self.limit > 0);
         let is_paged = matches!(parse(&self.logql), Ok(Expr::Log(_))) && !self.json && !self.explain;
         // `--strict` and `--json` print all of an answer or nothing. Slices would count a block several times.
         let is_watched = io::stdout().is_terminal() && io::stderr().is_terminal();
@@ -170,12 +169,8 @@ impl Query {
             (false, true) => Route::Search,
             (false, false) => Route::Range,
         };
-        let (tenant, limit) = (self.tenant.as_deref(), self.limit);
-        let request = Request { client, route, wants_interim, parameters, tenant, limit, spare };
-        let pages = || {
-            let request = Request { route: Route::Range, wants_interim: false, ..request };
-            Replies::Pages(Pages::new(request, self.direction, self.period.range(now()), self.period.to.is_some()))
-        };
+        let request = Request { route, wants_interim, ..self.request(client, parameters) };
+        let pages = || Replies::Pages(self.pages(client, parameters, self.period.range(now())));
         if is_paged && self.limit >= PAGE_ENTRIES_MAX {
             return Ok(pages());
         }
@@ -185,14 +180,42 @@ impl Query {
         })
     }
 
-    /// Prints each reply when it arrives. Returns the last one with all warnings, and the number of entries or series in all
-    /// of them. With `--strict`, prints only at the end, and returns `None` if the answer is incomplete.
+    fn request<'a>(&'a self, client: &'a Client, parameters: &'a [(&'static str, String)]) -> Request<'a> {
+        // One more entry than the limit shows whether there are more.
+        let (tenant, limit, spare) = (self.tenant.as_deref(), self.limit, u64::from(!self.json && self.limit > 0));
+        Request { client, route: Route::Range, wants_interim: false, parameters, tenant, limit, spare }
+    }
+
+    fn pages<'a>(
+        &'a self,
+        client: &'a Client,
+        parameters: &'a [(&'static str, String)],
+        range: TimeRange,
+    ) -> Pages<'a> {
+        Pages::new(self.request(client, parameters), self.direction, range, self.period.to.is_some())
+    }
+
+    /// Returns a sentence if the limit has cut an answer of `count` entries. JSON has no spare entry, and neither has an answer
+    /// at the maximum of the node, so `has_more` asks again.
+    fn cut(&self, count: u64, has_more: impl FnOnce() -> Result<bool, ClientError>) -> Option<String> {
+        let verb = match if count == self.limit && count > 0 { has_more() } else { Ok(count > self.limit) } {
+            Ok(false) => return None,
+            Ok(true) => "are",
+            Err(_) => "may be",
+        };
+        let kept = if self.direction == Direction::Backward { "newest" } else { "oldest" };
+        Some(format!("there {verb} more entries; these are the {kept} {} (--limit)", human_count(self.limit)))
+    }
+
+    /// Prints each reply when it arrives. Returns the last one with all warnings, the number of entries or series in all
+    /// of them, and the sentence about a cut. With `--strict`, prints only at the end, and returns `None` if the answer is incomplete.
     fn print_all(
         &self,
         client: &Client,
         parameters: &[(&'static str, String)],
         waiting: &Waiting,
-    ) -> Result<Option<(Reply, u64)>, Failure> {
+    ) -> Result<Option<(Reply, u64, Option<String>)>, Failure> {
+        let (range, mut edge) = (self.period.range(now()), Edge::default());
         let (mut replies, mut text, mut count) = (self.send(client, parameters)?, Vec::new(), 0);
         let (mut warnings, mut is_complete) = (Vec::new(), true);
         let deadline = Instant::now() + REPORTS_WAIT_MAX;
@@ -212,8 +235,12 @@ impl Query {
                 reply => reply.map_err(|error| located(&self.logql, error))?,
             };
             self.rank(&mut reply.data.found);
+            edge.advance(&reply.data.found, self.direction);
+            let is_last = reply.state.done && matches!(reply.data.found, Found::Streams(_));
+            let has_more = || edge.has_more(self.pages(client, parameters, range));
+            let cut = is_last.then(|| self.cut(count + reply.data.found.len(), has_more)).flatten();
             match &replies {
-                Replies::Whole(answer) if self.json => text = [&answer.body[..], b"\n"].concat(),
+                Replies::Whole(answer) if self.json => text = with_warning(&answer.body, cut.as_deref()),
                 Replies::Whole(_) | Replies::Parts(_) | Replies::Pages(_) => {
                     self.print(&mut text, &reply.data.found, self.limit.saturating_sub(count), Paint::stdout())?;
                 }
@@ -231,7 +258,7 @@ impl Query {
                 (reply.warnings, reply.state.complete) = (warnings.clone(), is_complete);
             }
             if reply.state.done {
-                return Ok(Some((reply, count)));
+                return Ok(Some((reply, count, cut)));
             }
         }
     }
@@ -337,6 +364,16 @@ impl Query {
             Found::Scalar(point) => samples::print(out, &samples::of_scalar(point, &BTreeMap::new()), how, shortening),
         }
     }
+}
+
+/// Returns the response of a node as a line. A further warning joins its `warnings`.
+fn with_warning(body: &[u8], warning: Option<&str>) -> Vec<u8> {
+    let add = |warning: &str| {
+        let mut json: serde_json::Map<_, _> = serde_json::from_slice(body).ok()?;
+        json.entry("warnings").or_insert(serde_json::json!([])).as_array_mut()?.push(warning.into());
+        serde_json::to_vec(&json).ok()
+    };
+    [warning.and_then(add).as_deref().unwrap_or(body), b"\n"].concat()
 }
 
 /// Prints how much a slow query has read.

@@ -1,4 +1,5 @@
-//! `logmesh tail`: follows a log query over a WebSocket of Loki's API. Reconnects if the node restarts.
+//! `logmesh tail`: follows a log query over a WebSocket of Loki's API. Reconnects if the node restarts, and then queries the
+//! entries that it has missed.
 
 mod position;
 
@@ -12,13 +13,14 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tungstenite::Message;
 
-use self::position::Position;
+use self::position::{Position, Source};
 use super::client::{Client, ClientError, Target, WebSocket};
 use super::entries::{self, Direction, Output, StreamEntries};
 use super::node_names::NodeNames;
 use super::output::{Paint, human_count, stdout, warn};
-use super::query::ANSWER_TIMEOUT;
+use super::period::now;
 use super::query::error::located;
+use super::query::{ANSWER_TIMEOUT, read_forward};
 use super::shortening::Shortening;
 use super::words::{Searching, aloud, is_words};
 use super::{Exit, Failure};
@@ -70,6 +72,18 @@ pub(super) struct Follow<'a> {
     pub(super) target: &'a Target,
 }
 
+/// The state of a tail across its connections.
+struct Session<'a> {
+    follow: &'a Follow<'a>,
+    /// The client for queries.
+    client: &'a Client,
+    logql: &'a str,
+    position: Position,
+    began_nanos: i64,
+    /// Whether the node has sent an entry.
+    has_begun: bool,
+}
+
 /// A message from the node.
 #[derive(Debug, Deserialize)]
 struct Frame {
@@ -98,33 +112,30 @@ impl Follow<'_> {
         if self.delay_for.as_secs() > 5 || self.delay_for.subsec_nanos() > 0 {
             return Err(Failure::Usage("--delay-for must be a whole number of seconds, at most 5".to_owned()));
         }
-        let (mut client, logql) = (self.target.client(CONNECT_TIMEOUT)?, &self.logql()?);
+        let (mut client, mut reader) = (self.target.client(CONNECT_TIMEOUT)?, self.target.client(ANSWER_TIMEOUT)?);
+        let logql = &self.logql()?;
         // The user has not asked for the fields that the translation of words extracts.
         client.categorizes = logql.as_str() != self.typed;
-        let begun = jiff::Timestamp::now().as_nanosecond() - self.since.as_nanos() as i128;
-        let (mut position, mut limit) = (Position::new(i64::try_from(begun).unwrap_or(0)), self.limit);
-        let mut socket =
-            self.connect(&client, logql, position.resume(), limit).map_err(|error| located(logql, error))?;
+        reader.categorizes = client.categorizes;
+        let (start, began_nanos) = (now().saturating_sub(self.since).as_nanos(), now().as_nanos());
+        let position = Position::new(if self.limit == 0 { began_nanos } else { start });
+        let mut session = Session { follow: self, client: &reader, logql, position, began_nanos, has_begun: false };
+        let mut socket = self.connect(&client, logql, start, self.limit).map_err(|error| located(logql, error))?;
         let mut told = String::new();
         loop {
             let connected_at = Instant::now();
-            let lost = self.show(&client, &mut socket, &mut position)?;
+            let lost = session.show(&mut socket, !told.is_empty())?;
             // A node can accept connections and close each of them at once. Give its reason only once.
             if lost != told || connected_at.elapsed() > RECONNECT_MAX {
                 warn(&format!("the connection was lost ({lost}); connecting again"));
                 told = lost;
             }
             sleep(RECONNECT_PAUSE);
-            // Raise the limit, because many entries may arrive before the connection is restored.
-            limit = limit.max(CATCH_UP_LIMIT);
+            let start = session.position.resume(Source::Connection, now().as_nanos());
             let gave_up = Instant::now() + RECONNECT_MAX;
             socket = loop {
-                match self.connect(&client, logql, position.resume(), limit) {
-                    Err(ClientError::Unreachable { .. } | ClientError::Refused { status: 429 | 500.., .. })
-                        if Instant::now() < gave_up =>
-                    {
-                        sleep(RECONNECT_PAUSE);
-                    }
+                match self.connect(&client, logql, start, self.limit) {
+                    Err(error) if is_passing(&error) && Instant::now() < gave_up => sleep(RECONNECT_PAUSE),
                     connected => break connected?,
                 }
             };
@@ -146,12 +157,22 @@ impl Follow<'_> {
         let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
         client.websocket(&format!("/loki/api/v1/tail?{query}"), self.tenant)
     }
+}
 
-    /// Prints entries until the connection is lost. Returns the reason.
-    fn show(&self, client: &Client, socket: &mut WebSocket, position: &mut Position) -> Result<String, Failure> {
-        let mut out = io::BufWriter::new(stdout().with_colours(self.output == Output::Default));
+impl Session<'_> {
+    /// Prints entries until the connection is lost, after the missed ones if the tail `is_behind`. Returns the reason.
+    fn show(&mut self, socket: &mut WebSocket, mut is_behind: bool) -> Result<String, Failure> {
         let mut warned = Vec::new();
         loop {
+            if std::mem::take(&mut is_behind) {
+                match self.catch_up() {
+                    Ok(warnings) if warnings.is_empty() => {}
+                    Ok(warnings) => tell(&warned, &warnings, &NodeNames::of(self.client, self.follow.tenant)),
+                    Err(Failure::Client(error)) if is_passing(&error) => return Ok(error.to_string()),
+                    Err(Failure::Client(error)) => warn(&format!("entries may be missing: {error}")),
+                    Err(failure) => return Err(failure),
+                }
+            }
             let text = match socket.read() {
                 Ok(Message::Text(text)) => text,
                 Ok(Message::Close(frame)) => {
@@ -162,18 +183,15 @@ impl Follow<'_> {
                 Ok(Message::Ping(_) | Message::Pong(_) | Message::Binary(_) | Message::Frame(_)) => continue,
                 Err(error) => return Ok(error.to_string()),
             };
-            let Ok(mut frame) = serde_json::from_str::<Frame>(&text) else {
+            let Ok(frame) = serde_json::from_str::<Frame>(&text) else {
                 return Ok("the node sent a message that cannot be read".to_owned());
             };
-            for stream in &mut frame.streams {
-                stream.retain(|labels, nanos, line| position.is_new(labels, nanos, line));
-            }
-            let style = (self.output, Paint::stdout());
-            entries::print(&mut out, &frame.streams, (Direction::Forward, u64::MAX), style, self.shortening)?;
-            out.flush()?;
-            self.shortening.explain();
+            self.skip_older(&frame.streams);
+            self.print(Source::Connection, frame.streams)?;
             if frame.warnings != warned {
-                tell(&warned, &frame.warnings, &NodeNames::of(client, self.tenant));
+                tell(&warned, &frame.warnings, &NodeNames::of(self.client, self.follow.tenant));
+                // The node itself sends only the latest entries of a node that returns.
+                is_behind = frame.warnings.len() < warned.len();
                 warned = frame.warnings;
             }
             let dropped = frame.dropped_entries.map_or(0, |dropped| dropped.len());
@@ -185,6 +203,48 @@ impl Follow<'_> {
             }
         }
     }
+
+    /// Keeps later queries from returning the older entries that `--limit` may have left out before the first frame.
+    fn skip_older(&mut self, streams: &[StreamEntries]) {
+        let Some(oldest) = streams.iter().flat_map(StreamEntries::times).min() else { return };
+        let count = streams.iter().map(StreamEntries::len).sum::<usize>() as u64;
+        if !std::mem::replace(&mut self.has_begun, true) && count >= self.follow.limit.min(FRAME_ENTRIES_MAX) {
+            self.position.skip_to(oldest.min(self.began_nanos));
+        }
+    }
+
+    /// Prints the stored entries that the tail has missed. Returns why some may still be missing.
+    fn catch_up(&mut self) -> Result<Vec<String>, Failure> {
+        let (client, query) = (self.client, (self.logql, self.follow.tenant));
+        let mut read = |end| {
+            let start = self.position.resume(Source::Query, now().as_nanos());
+            read_forward(client, query, (start, end), |streams| self.print(Source::Query, streams))
+        };
+        match read(Some(now().saturating_add(AHEAD_MAX).as_nanos())) {
+            // The tenant may have a limit for the range of a query.
+            Err(Failure::Client(ClientError::Refused { status: 400, .. })) => read(None),
+            outcome => outcome,
+        }
+    }
+
+    /// Prints those entries that are new.
+    fn print(&mut self, source: Source, mut streams: Vec<StreamEntries>) -> Result<(), Failure> {
+        for stream in &mut streams {
+            stream.retain(|labels, nanos, line| self.position.is_new(source, labels, nanos, line));
+        }
+        self.position.trim();
+        let Follow { output, shortening, .. } = *self.follow;
+        let mut out = io::BufWriter::new(stdout().with_colours(output == Output::Default));
+        entries::print(&mut out, &streams, (Direction::Forward, u64::MAX), (output, Paint::stdout()), shortening)?;
+        out.flush()?;
+        shortening.explain();
+        Ok(())
+    }
+}
+
+/// Tells whether the same request may succeed later.
+fn is_passing(error: &ClientError) -> bool {
+    matches!(error, ClientError::Unreachable { .. } | ClientError::Refused { status: 429 | 500.., .. })
 }
 
 /// Prints a warning for each new reason why entries may be missing, and a message if no reason remains.
@@ -201,8 +261,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to try to reconnect.
 const RECONNECT_MAX: Duration = Duration::from_secs(60);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
-/// Number of missed entries to request after a lost connection is restored, unless `--limit` is higher.
-const CATCH_UP_LIMIT: u64 = 1_000;
+/// Maximum entries in a frame of a node.
+const FRAME_ENTRIES_MAX: u64 = 1_000;
+/// How far ahead a tail looks for missed entries: the greatest `limits.future_max`.
+const AHEAD_MAX: Duration = Duration::from_hours(24);
 
 #[cfg(test)]
 mod tests {
@@ -212,10 +274,8 @@ mod tests {
     fn a_frame_is_read_with_and_without_dropped_entries() {
         for dropped in ["", ",\"dropped_entries\":null", ",\"dropped_entries\":[]"] {
             let text = format!("{{\"streams\":[{{\"stream\":{{\"a\":\"b\"}},\"values\":[[\"7\",\"x\"]]}}]{dropped}}}");
-            let mut frame: Frame = serde_json::from_str(&text).unwrap();
-            let mut position = Position::new(0);
-            frame.streams[0].retain(|labels, nanos, line| position.is_new(labels, nanos, line));
-            assert_eq!(position.resume(), 7);
+            let frame: Frame = serde_json::from_str(&text).unwrap();
+            assert_eq!(Vec::from_iter(frame.streams[0].times()), [7]);
             assert_eq!(frame.dropped_entries.map_or(0, |dropped| dropped.len()), 0);
         }
     }

@@ -91,6 +91,14 @@ impl Top {
             let text = if self.json { serde_json::json!(reply.data).to_string() } else { self.show(&reply.data) };
             write!(stdout().with_colours(!self.json), "{text}{}", if self.json { "\n" } else { "" })?;
             self.shortening.explain();
+            let (all, shown) = (reply.data.distinct, reply.data.values.len() as u64);
+            if all > shown {
+                warn(&format!(
+                    "these are the {} most frequent of {} values (--limit)",
+                    human_count(shown),
+                    human_count(all)
+                ));
+            }
         }
         if reply.data.values.is_empty() && !is_refused {
             let why = self.is_words().then(|| searching.why(&self.typed).ok()).flatten().filter(|why| !why.is_empty());

@@ -4,9 +4,10 @@
 
 use logmesh_protocol::time::TimeRange;
 
-use super::super::client::ClientError;
+use super::super::Failure;
+use super::super::client::{Client, ClientError};
 use super::super::entries::{Direction, StreamEntries};
-use super::replies::{Found, Part, Reply, Request};
+use super::replies::{Found, Part, Reply, Request, Route};
 
 /// The entries of a log query that have not been read yet.
 pub(super) struct Pages<'a> {
@@ -71,6 +72,65 @@ impl<'a> Pages<'a> {
             if let Part::Reply(reply) = replies.next(self.request.client)? {
                 return Ok(*reply);
             }
+        }
+    }
+}
+
+/// The time at which the printed entries end, and how many of them have it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Edge {
+    nanos: i64,
+    count: u64,
+}
+
+impl Edge {
+    /// Notes further entries of an answer.
+    pub(super) fn advance(&mut self, found: &Found, direction: Direction) {
+        let Found::Streams(streams) = found else { return };
+        for nanos in streams.iter().flat_map(StreamEntries::times) {
+            let is_further = if direction == Direction::Forward { nanos > self.nanos } else { nanos < self.nanos };
+            if is_further || self.count == 0 {
+                *self = Self { nanos, count: 0 };
+            }
+            self.count += u64::from(nanos == self.nanos);
+        }
+    }
+
+    /// Tells whether the query of `pages` has entries beyond this edge.
+    pub(super) fn has_more(self, mut pages: Pages<'_>) -> Result<bool, ClientError> {
+        match pages.direction {
+            Direction::Forward => pages.start = self.nanos,
+            Direction::Backward => pages.end = Some(self.nanos + 1),
+        }
+        pages.request.limit = self.count + 1;
+        while !pages.next()?.state.done {}
+        Ok(pages.request.limit == 0)
+    }
+}
+
+/// Passes all entries of a log query to `each`, page by page, the oldest first. Without an `end`, the range ends at the present
+/// time of the node. Returns why entries may be missing.
+pub(crate) fn read_forward(
+    client: &Client,
+    (logql, tenant): (&str, Option<&str>),
+    (start, end): (i64, Option<i64>),
+    mut each: impl FnMut(Vec<StreamEntries>) -> Result<(), Failure>,
+) -> Result<Vec<String>, Failure> {
+    let parameters = &[("query", logql.to_owned()), ("direction", "forward".to_owned())];
+    let request =
+        Request { client, route: Route::Range, wants_interim: false, parameters, tenant, limit: u64::MAX, spare: 0 };
+    let (mut pages, mut warnings) =
+        (Pages { request, direction: Direction::Forward, start, end, page_max: PAGE_ENTRIES_MAX }, Vec::new());
+    loop {
+        let reply = pages.next()?;
+        if !reply.state.complete {
+            warnings = reply.warnings;
+        }
+        if let Found::Streams(streams) = reply.data.found {
+            each(streams)?;
+        }
+        if reply.state.done {
+            return Ok(warnings);
         }
     }
 }
