@@ -20,6 +20,7 @@ mod forwarder_hosts;
 mod forwarders;
 mod forwarding;
 mod group_commit;
+mod held;
 mod join;
 mod kubernetes;
 mod machine;

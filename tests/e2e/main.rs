@@ -76,6 +76,7 @@ mod mesh {
     pub(crate) mod joining;
     pub(crate) mod kill_in_turn;
     pub(crate) mod kubernetes;
+    pub(crate) mod new_nodes;
     pub(crate) mod partition;
     pub(crate) mod quiet;
     pub(crate) mod restarts;

@@ -4,6 +4,7 @@
 mod drops;
 mod enforce;
 mod error;
+mod held;
 mod known;
 mod rewrite;
 
@@ -30,6 +31,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::enforce::{Rules, charge_waste, enforce};
 pub use self::error::IntakeError;
+pub use self::held::Held;
 pub use self::known::Known;
 use crate::forwarding::Forwarding;
 use crate::rules::Rule;
@@ -59,6 +61,7 @@ pub struct Intake {
     is_in_pod: bool,
     metrics: Arc<Metrics>,
     forwarding: Option<Arc<Forwarding>>,
+    held: Option<Arc<Held>>,
 }
 
 /// Describes records that arrive together.
@@ -135,13 +138,10 @@ impl Intake {
             state: state.subscribe(),
             is_in_pod: config.kubernetes_api().is_some(),
             join: join.clone(),
-            join_deadline: match (has_met, config.own.seeds.is_empty()) {
-                (true, _) => Some(Instant::now() + RETURN_WAIT),
-                (false, true) => Some(Instant::now()),
-                (false, false) => None,
-            },
+            join_deadline: has_met.then(|| Instant::now() + RETURN_WAIT),
             metrics: metrics.clone(),
             forwarding: None,
+            held: None,
         }
     }
 
@@ -249,6 +249,9 @@ impl Intake {
         decode: impl FnOnce(&Limits, Timestamp) -> Result<Accepted, BodyError> + Send + 'static,
     ) -> Result<Stored, IntakeError> {
         self.wait_for_mesh().await?;
+        if let Some(holding) = self.must_hold().await {
+            return Box::pin(self.hold(holding, admitted, decode)).await;
+        }
         if let Some(forwarding) = &self.forwarding {
             forwarding.wait_for_terms().await;
             forwarding.admit(&admitted.delivery.tenant)?;

@@ -1,5 +1,6 @@
 //! Sends the surveys and scans of a coordinator to the nodes, and adds up their results.
 
+pub(super) mod held;
 mod inventory;
 pub(super) mod steps;
 
@@ -52,6 +53,8 @@ pub struct Coordinator {
     pub admission: Admission,
     /// The state of the other nodes according to gossip.
     pub seen: watch::Receiver<Arc<Seen>>,
+    /// Whether this node holds back records until it knows the rules of its mesh.
+    pub holds_records: watch::Receiver<bool>,
     /// The mesh-wide settings, which include the number of copies.
     pub settings: Arc<SharedSettings>,
     /// Maximum time to wait for a node to say which batches it has. After that, the query continues without the node.

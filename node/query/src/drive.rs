@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use self::settling::Settling;
 use super::admit::Admitted;
 use super::archived::Rest;
+use super::completeness::combine;
 use super::coordinate::steps::Steps;
 use super::coordinate::{Coordinator, ScanResults};
 use super::error::QueryError;
@@ -42,7 +43,7 @@ impl Coordinator {
             return Ok(ScanResults { reading: scope.reading.clone(), admitted: Some(admitted), ..results });
         }
         let behind = self.await_archive().await;
-        let locked_out = self.locked_out().await?;
+        let (locked_out, held) = (self.locked_out().await?, self.held_records());
         let ((mut query, mut step), mut settling) = (self.begin(scope, &work).await?, Settling::new());
         let (mut results, mut last_orders) = (ScanResults::default(), BTreeMap::new());
         loop {
@@ -90,6 +91,7 @@ impl Coordinator {
                         results.completeness.note_doubt(Doubt::Unsearched, listing::CUT);
                     }
                     locked_out.note_in(&mut results.completeness);
+                    combine(&mut results.completeness, held);
                     results.note_releases(&self.seen.borrow(), &work);
                     results.note_sources(scope, work.range(), &query, last_orders);
                     let explanation = for_client(results.explanation, scope, &work);

@@ -61,6 +61,7 @@ pub use cache::Cache;
 pub use compared::clean_cross_checks;
 pub use completeness::{combine, require};
 pub use coordinate::Coordinator;
+pub use coordinate::held::HOLDS_RECORDS;
 pub use costs::CostsQuery;
 pub use counts::{Count, Histogram, Tally, Totals};
 pub use discards::{Conditions, Discard};

@@ -152,7 +152,7 @@ impl Coordinator {
         let followed = tail.followed.lock().clone();
         let live: BTreeSet<NodeId> =
             self.seen.borrow().view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node).collect();
-        let mut completeness = Completeness::default();
+        let mut completeness = self.held_records();
         note_older_readers(&self.seen.borrow(), &tail.work, |node| followed.contains(&node), &mut completeness);
         let mut note = |node, reason| {
             completeness.note(MissingFrom { node, reason, included_until: None, at_least_batches: 0 });

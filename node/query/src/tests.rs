@@ -229,6 +229,7 @@ impl Node {
             // A single permit shows a scan that waits for the permit of an earlier one.
             admission: Admission::new(1, 16 << 20),
             seen: seen.subscribe(),
+            holds_records: watch::channel(false).1,
             settings: Arc::new(settings),
             gossip,
             survey_timeout: TIMEOUT,

@@ -8,6 +8,7 @@ use logmesh_protocol::placement;
 use logmesh_protocol::replica::{self, Input, MemberStatus};
 use logmesh_runtime::facts;
 use logmesh_runtime::mesh::NodeState;
+use tokio::time::timeout;
 
 use super::App;
 
@@ -63,6 +64,13 @@ impl App {
     pub(crate) async fn leave(&self) -> Option<bool> {
         let (own, places) = (self.node, self.mesh.ask(|replica, _| replica.members_table().placed()).await?);
         if !places.iter().any(|place| place.node != own && place.weight > 0) {
+            return Some(false);
+        }
+        // The state machine would not hand over the held records.
+        if let Some(held) = self.intake.held().filter(|held| *held.has_records.borrow())
+            && (!held.informed.is_cancelled()
+                || timeout(self.config.own.stop_timeout, held.released.cancelled()).await.is_err())
+        {
             return Some(false);
         }
         self.state.send_if_modified(|state| {

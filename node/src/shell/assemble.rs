@@ -30,6 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::audit::AuditTrail;
 use super::background::Inputs;
+use super::held;
 use super::join::JoinWatcher;
 use super::machine::{Machine, Outside};
 use super::network::Network;
@@ -65,8 +66,8 @@ pub(super) struct Assembled {
 
 pub(super) fn assemble(components: Components) -> Assembled {
     let Components { node, clock, config, jobs, store, network, replica, settings, seen, auth, .. } = components;
-    let metrics = metrics_of(&store, &jobs);
-    let outside = Outside { store: &store, network: &network, metrics: &metrics };
+    let (metrics, held) = (metrics_of(&store, &jobs), held::open(&config, &store, &seen, &network.gossip));
+    let outside = Outside { store: &store, network: &network, metrics: &metrics, holds_records: held::watch(&held) };
     let Machine { mesh, stopped, state, deleted, feed, policies } =
         Machine::start(&jobs, replica, clock, outside, &config);
     let Network { net, incoming, gossip, .. } = network;
@@ -85,16 +86,16 @@ pub(super) fn assemble(components: Components) -> Assembled {
         local: local.clone(),
         admission,
         seen: seen.clone(),
+        holds_records: held::watch(&held),
         settings: settings.clone(),
         survey_timeout: SURVEY_TIMEOUT,
         silent_after: config.query.silent_after,
         pacer: Pacer::new(config.query.extra_scans_percent),
     };
-    let has_met = !seen.borrow().names.is_empty();
+    let (has_met, watched) = (!seen.borrow().names.is_empty(), || (state.subscribe(), deleted.clone()));
     let intake =
         Intake::new(&config, (&mesh, &store, &limiter), (&settings, &policies), (&state, &joined, has_met), &metrics);
     let forwarding = config.is_forwarder().then(|| Arc::new(Forwarding::new(config.forward.disk_max)));
-    let watched = || (state.subscribe(), deleted.clone());
     let audit = AuditTrail::start(&jobs, config.own.name.clone(), mesh.clone(), policies.clone(), watched());
     let queries = Arc::new(QueryService::new(coordinator, &policies, &joined, &metrics, &config).with_rules(discards));
     let history = super::alerts::start_history(&jobs, &config, &mesh, &policies, watched());
@@ -102,7 +103,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
         auth: auth.map(|(admin, files, oidc)| Auth::new(&admin, files, oidc, audit.recorder.clone())),
         trends: Trends::new(config.alerts.watch_after),
         certificates: components.certificates,
-        intake: Arc::new(intake.with_forwarding(forwarding.clone())),
+        intake: Arc::new(intake.with_forwarding(forwarding.clone()).with_held(held)),
         forwarding,
         limiter,
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),

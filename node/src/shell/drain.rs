@@ -9,20 +9,22 @@ use logmesh_runtime::mesh::Join;
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
-use super::{kubernetes, wait_for_signal};
+use super::{held, kubernetes, wait_for_signal};
 use crate::app::{App, SharedApp};
 
-/// Keeps a member in a pod, or with `node.stop_delay`, from being ready before it has met all others.
+/// Keeps a new node from being ready before it has released its held records. A member in a pod, or with `node.stop_delay`,
+/// must also have met all others.
 pub(super) fn after_start(app: &SharedApp) {
-    let is_balanced = app.config.kubernetes_api().is_some() || !app.config.own.stop_delay.is_zero();
-    if is_balanced && app.forwarding.is_none() {
+    held::start(app);
+    if is_balanced(app) || app.intake.held().is_some() {
         app.jobs.spawn("warm-up", app.clone(), |app| warm_up(app).boxed());
     } else {
         app.lifecycle.warm.cancel();
     }
 }
 
-/// Keeps serving for `node.stop_delay`, and then leaves if the StatefulSet was scaled down. A further signal ends both.
+/// Keeps serving for `node.stop_delay`, leaves if the StatefulSet was scaled down, and finishes the release of held records.
+/// A further signal ends all this.
 pub(super) async fn before_stop(app: &App) {
     app.lifecycle.draining.cancel();
     let delay = app.config.own.stop_delay;
@@ -33,6 +35,9 @@ pub(super) async fn before_stop(app: &App) {
         if let (true, ()) = tokio::join!(kubernetes::is_scaled_away(app), sleep(delay)) {
             kubernetes::leave(app).await;
         }
+        if let Some(held) = app.intake.held().filter(|held| held.informed.is_cancelled()) {
+            _ = timeout(app.config.own.stop_timeout, held.released.cancelled()).await;
+        }
     };
     tokio::select! {
         biased;
@@ -41,10 +46,17 @@ pub(super) async fn before_stop(app: &App) {
     }
 }
 
+fn is_balanced(app: &App) -> bool {
+    (app.config.kubernetes_api().is_some() || !app.config.own.stop_delay.is_zero()) && app.forwarding.is_none()
+}
+
 async fn warm_up(app: &App) -> Outcome {
+    if let Some(held) = app.intake.held() {
+        held.released.cancelled().await;
+    }
     app.join.clone().wait_for(|join| *join != Join::Looking).await?;
     let met = async {
-        while !has_met_all(app).await {
+        while is_balanced(app) && !has_met_all(app).await {
             sleep(LOOK_EVERY).await;
         }
     };

@@ -35,11 +35,12 @@ pub(super) struct Outside<'a> {
     pub(super) store: &'a Store,
     pub(super) network: &'a Network,
     pub(super) metrics: &'a Arc<Metrics>,
+    pub(super) holds_records: watch::Receiver<bool>,
 }
 
 impl Machine {
     pub(super) fn start(jobs: &Jobs, replica: Replica, clock: Clock, outside: Outside<'_>, config: &Config) -> Self {
-        let Outside { store, network, metrics } = outside;
+        let Outside { store, network, metrics, holds_records } = outside;
         let (mesh, commands) = Mesh::new();
         mesh.ledgers.on_start();
         let (stopped_sender, stopped) = oneshot::channel();
@@ -62,6 +63,7 @@ impl Machine {
             replication: Replication::default(),
             stopped: Some(stopped_sender),
             state: state.clone(),
+            holds_records,
         };
         jobs.spawn_essential("state-machine", task.run(commands, config.own.group_wait));
         Self { mesh, stopped, state, deleted, feed, policies }

@@ -35,6 +35,8 @@ pub(crate) struct MeshTask {
     pub(crate) replication: Replication,
     pub(crate) stopped: Option<oneshot::Sender<bool>>,
     pub(crate) state: Arc<watch::Sender<NodeState>>,
+    /// Whether the node has acknowledged records that the state machine does not know.
+    pub(crate) holds_records: watch::Receiver<bool>,
 }
 
 impl MeshTask {
@@ -93,6 +95,11 @@ impl MeshTask {
     }
 
     fn on_input(&mut self, input: Input) {
+        // After a clean stop, the others would call their answers complete without the held records.
+        if matches!(input, Input::Stop) && *self.holds_records.borrow() {
+            self.stopped.take().into_iter().for_each(|stopped| _ = stopped.send(false));
+            return;
+        }
         if let Input::LedgerLoaded { segment, .. } | Input::Unreadable(segment) = &input {
             self.ledgers.on_answered(segment);
         }

@@ -230,6 +230,8 @@ impl Requests {
                 match receive_ask(request.body.clone()).await {
                     // Live tails run until their clients end them. They have a limit of their own, so they need no permit.
                     Ok((_, Ask::Follow(follow))) => local.serve_tail(&follow, request.reply).await,
+                    // Every release marks its answer incomplete if a node does not answer.
+                    Ok(_) if *app.queries.coordinator.holds_records.borrow() => {}
                     Ok((version, ask)) => answer((version, ask), request, (&answers, &local)).await,
                     Err(malformed) => debug!(from = %request.from, error = %malformed, "request dropped"),
                 }

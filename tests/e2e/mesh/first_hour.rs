@@ -39,7 +39,7 @@ fn a_node_that_never_joined_says_so_and_why() {
         node.wait_unready(cause);
         Protocol::LokiJson.push_well(&node.client(), "kept", &records(1));
         let found = find_all(&node.client(), KEPT);
-        assert!(!found.complete && found.lines.len() == 1, "{}: {found:?}", node.plan.name);
+        assert!(!found.complete && found.lines.is_empty(), "{}: {found:?}", node.plan.name);
         assert!(found.warnings.join("").contains(cause), "{}: {:?}", node.plan.name, found.warnings);
         let (status, said, _) = run_logmesh(&["status", "--check", "--node", &node.client().url("")]);
         assert!(!status.success() && said.contains(cause), "{}: {said}", node.plan.name);

@@ -11,7 +11,7 @@ use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 
 use super::Coordinator;
-use crate::completeness::name_missing;
+use crate::completeness::{combine, name_missing};
 use crate::error::QueryError;
 use crate::wire::{Answer, Ask};
 
@@ -20,7 +20,7 @@ type Sources = BTreeMap<SegmentId, Vec<(NodeId, SeqSet)>>;
 impl Coordinator {
     /// Returns the live nodes that have batches of each segment, and whether acknowledged batches may be missing.
     pub async fn inventory(&self) -> Result<(Sources, Completeness), QueryError> {
-        let locked_out = self.locked_out().await?;
+        let (locked_out, held) = (self.locked_out().await?, self.held_records());
         let (mut query, mut step) = Query::new(ALWAYS, self.settings.current().copies, self.peers().await?);
         query.expect_all_rows();
         let mut sources = Sources::new();
@@ -31,6 +31,7 @@ impl Coordinator {
                 Step::Restart => unreachable!("no scan has failed"),
                 Step::Done(mut completeness) => {
                     locked_out.note_in(&mut completeness);
+                    combine(&mut completeness, held);
                     name_missing(&mut completeness, &self.seen.borrow());
                     return Ok((sources, completeness));
                 }

@@ -42,6 +42,8 @@ pub(super) async fn places(app: &App, requests: &[RequestStatus]) -> Result<Vec<
         places.extend(with_texts(app).await?);
         places.extend(far_ahead(app, &rows).await);
     }
+    let is_held = !app.queries.coordinator.held_records().complete;
+    places.extend(is_held.then(|| found(Place::OtherEntries, HELD.to_owned())));
     places.extend(app.alerts.keeper.class().map(|_| named(Place::Saved, KEPT)));
     places.extend(members.or_else(|| forwarders(app)));
     let (versions, unlisted) = tokio::join!(versions(app, &rows), unlisted_copies(app));
@@ -160,6 +162,8 @@ const UNMATCHED: &str = "A query erases only the entries that it matches. The sa
                          labels or metadata.";
 const SAVED: &str = "A query leaves its text in the audit trail, and in rules, views, dashboards, silences and the queries of baselines. \
                      `logmesh delete --text` also searches these.";
+const HELD: &str =
+    "A new node holds back records until it knows the rules of the mesh. It erases them only after that.";
 const KEPT: &str = "Kept charts lose the labels that came from the entries, but their numbers may still count them.";
 const UNCOVERED: &str = "A text stays in the entries of other tenants, in those that arrive and are dated after its request, and in \
                          other spellings or encodings, such as Base64 or a search for a part of it.";

@@ -178,6 +178,10 @@ impl Turn {
         known: Option<Known>,
         decoded: Arc<Mutex<Decoded>>,
     ) -> Result<Stored, IntakeError> {
+        // No second member could confirm a held record, and the forwarder keeps it anyway.
+        if self.app.intake.held().is_some_and(|held| !held.informed.is_cancelled()) {
+            return Err(IntakeError::Store);
+        }
         let retention = self.app.intake.classifier(&tenant).longest();
         let mut admitted = self.app.intake.admit(Delivery { is_answered: true, ..Delivery::new(PROTOCOL, tenant) })?;
         admitted.body_bytes = batches.iter().map(Vec::len).sum();

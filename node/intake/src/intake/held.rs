@@ -1,0 +1,264 @@
+//! Keeps the records that a new node accepts before it knows the rules of its mesh, and then passes them through these rules.
+//!
+//! Held records are settings of the store. They are durable, but no query, peer, backup or archive reads them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use logmesh_ingest::{Accepted, BodyError, Group, Limits};
+use logmesh_protocol::codec;
+use logmesh_protocol::record::Chunk;
+use logmesh_protocol::segment::Window;
+use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::jobs::{Failure, Outcome};
+use logmesh_runtime::mesh::Refusal;
+use logmesh_store::{Commit, CommitError, Store};
+use parking_lot::Mutex;
+use tokio::sync::{RwLock, RwLockReadGuard, oneshot, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use super::{Admitted, Delivery, Intake, IntakeError, PAUSE_MAX, Stored, run_decoder};
+
+/// The records of a node that does not know its rules yet.
+pub struct Held {
+    /// Cancelled when the node knows the rules. It holds no further records.
+    pub informed: CancellationToken,
+    /// Cancelled when all held records have passed the rules, and no file has them as they were sent.
+    pub released: CancellationToken,
+    /// Whether acknowledged records are missing in all answers.
+    pub has_records: watch::Sender<bool>,
+    /// The numbers of the held chunks, or why they cannot be read. Some numbers may have no chunk.
+    numbers: Mutex<Result<Range<u64>, Failure>>,
+    /// Each delivery that is being held has a read lock.
+    holding: RwLock<()>,
+    /// Until when deliveries wait for the rules instead of being held.
+    wait_until: Instant,
+}
+
+/// The permission to hold one delivery.
+pub(super) struct Holding<'a> {
+    held: &'a Held,
+    _lock: RwLockReadGuard<'a, ()>,
+}
+
+/// Some held chunks of one tenant.
+#[derive(Default)]
+struct Part {
+    keys: Vec<String>,
+    chunks: BTreeMap<Window, Vec<Bytes>>,
+}
+
+impl Held {
+    /// Returns `None` unless the node `is_new`, or an earlier run has ended before the release. Deliveries wait for the rules
+    /// for `wait`. Blocks.
+    pub fn open(store: &Store, is_new: bool, wait: Duration) -> Option<Self> {
+        let numbers = match store.setting(NUMBERS_KEY) {
+            Ok(Some(bytes)) => codec::decode(VERSION, &bytes).map_err(unreadable),
+            Ok(None) if is_new => {
+                // A node may be killed after it has met others, and before it has saved their rules. A failure loses no record.
+                _ = store.put_setting(NUMBERS_KEY, &encode_numbers(&(0..0)));
+                Ok(0..0)
+            }
+            Ok(None) => return None,
+            Err(error) => Err(unreadable(error)),
+        };
+        Some(Self {
+            informed: CancellationToken::new(),
+            released: CancellationToken::new(),
+            has_records: watch::Sender::new(numbers != Ok(0..0)),
+            numbers: Mutex::new(numbers),
+            holding: RwLock::default(),
+            wait_until: Instant::now() + wait,
+        })
+    }
+
+    /// Queues one atomic write of chunks and positions. The lock keeps the writes in the order of their numbers.
+    fn write(
+        &self,
+        store: &Store,
+        admitted: &Admitted,
+        groups: Vec<Group>,
+    ) -> Result<oneshot::Receiver<Result<(), CommitError>>, IntakeError> {
+        let mut numbers = self.numbers.lock();
+        let (numbers, mut settings) = (numbers.as_mut().map_err(|_| IntakeError::Store)?, admitted.positions.to_vec());
+        for Group { window, chunks, .. } in groups {
+            for chunk in chunks {
+                settings.push((key(numbers.end), codec::encode(VERSION, &(&admitted.delivery.tenant, window, chunk))));
+                numbers.end += 1;
+                self.has_records.send_if_modified(|has_records| !std::mem::replace(has_records, true));
+            }
+        }
+        settings.push((NUMBERS_KEY.to_owned(), encode_numbers(numbers)));
+        let (reply, answer) = oneshot::channel();
+        store.commit_with(Commit::Append(Vec::new()), settings.into(), Box::new(|it| _ = reply.send(it.map(drop))));
+        Ok(answer)
+    }
+}
+
+impl Intake {
+    /// Makes the intake hold records until [`Intake::release`].
+    pub fn with_held(self, held: Option<Arc<Held>>) -> Self {
+        Self { held, ..self }
+    }
+
+    /// Returns the held records until they are released.
+    pub fn held(&self) -> Option<&Arc<Held>> {
+        self.held.as_ref().filter(|held| !held.released.is_cancelled())
+    }
+
+    /// Waits briefly for the rules. Returns `None` if the node knows them.
+    pub(super) async fn must_hold(&self) -> Option<Holding<'_>> {
+        let held = self.held.as_deref().filter(|held| !held.informed.is_cancelled())?;
+        _ = timeout_at(held.wait_until, held.informed.cancelled()).await;
+        let holding = Holding { held, _lock: held.holding.read().await };
+        (!held.informed.is_cancelled()).then_some(holding)
+    }
+
+    /// Like [`Intake::store`], but only decodes the records, and holds them.
+    pub(super) async fn hold(
+        &self,
+        holding: Holding<'_>,
+        admitted: Admitted,
+        decode: impl FnOnce(&Limits, Timestamp) -> Result<Accepted, BodyError> + Send + 'static,
+    ) -> Result<Stored, IntakeError> {
+        let decoder = admitted.tenant.start_decoding().await?;
+        let limits = Self::limits(&admitted.tenant, &self.classifier(&admitted.tenant.name));
+        let past_max = limits.past_max;
+        let decoded = run_decoder(admitted.body_bytes, move || {
+            let _decoder = decoder;
+            decode(&limits, Clock::timestamp())
+        });
+        let mut accepted = decoded.await??;
+        admitted.tenant.on_rejected(&mut accepted.rejected);
+        if !admitted.delivery.is_answered && !accepted.rejected.is_empty() {
+            accepted.rejected.first = vec![WITHHELD.to_owned()];
+        }
+        let written = holding.held.write(&self.store, &admitted, std::mem::take(&mut accepted.groups))?;
+        let refused = |refusal| IntakeError::of_refusal(refusal, &self.store.disk());
+        match written.await {
+            Ok(Ok(())) => {}
+            Ok(Err(CommitError::DiskFull)) => return Err(refused(Refusal::DiskFull)),
+            Ok(Err(_)) | Err(_) => return Err(refused(Refusal::Store)),
+        }
+        // The records themselves count when they are released.
+        self.metrics
+            .on_accepted(admitted.delivery.protocol, &Accepted { record_count: 0, lines_bytes: 0, ..accepted.clone() });
+        let is_collected = !admitted.positions.is_empty();
+        let postponed = if is_collected { None } else { self.postpone_untimely(&accepted.rejected, past_max).await };
+        Ok(Stored { accepted, dropped: 0, copies: 1, postponed, warnings: Vec::new() })
+    }
+
+    /// Ends the holding, and stores the held records like new ones. The node must know its rules, and have saved them. After a
+    /// failure or a kill, a further call continues.
+    pub async fn release(&self, held: &Held) -> Outcome {
+        held.informed.cancel();
+        drop(held.holding.write().await);
+        if *held.has_records.borrow() {
+            let (mut numbers, mut progress, mut chunks_max) =
+                (held.numbers.lock().clone()?, Instant::now(), CHUNKS_MAX);
+            while !numbers.is_empty() {
+                let (store, rest) = (self.store.clone(), numbers.clone());
+                let (parts, next) = spawn_blocking(move || read_parts(&store, rest, chunks_max)).await??;
+                let Err(error) = self.store_parts(parts).await else {
+                    (numbers.start, progress, chunks_max) = (next, Instant::now(), CHUNKS_MAX.min(2 * chunks_max));
+                    continue;
+                };
+                if progress.elapsed() > STALL_MAX {
+                    return Err(Failure::new(format!("held records wait: {error}")));
+                }
+                // The chunks may exceed a limit only together.
+                chunks_max = chunks_max.div_ceil(4);
+                sleep(error.retry_after().map_or(PAUSE_MAX, |pause| pause.min(PAUSE_MAX))).await;
+            }
+            let store = self.store.clone();
+            spawn_blocking(move || store.purge_settings()).await?.map_err(failed)?;
+        }
+        let store = self.store.clone();
+        // If this fails, the next start only waits for the rules again.
+        _ = spawn_blocking(move || store.put_setting(NUMBERS_KEY, &[])).await?;
+        held.has_records.send_replace(false);
+        held.released.cancel();
+        Ok(())
+    }
+
+    /// Stores each part, and removes its chunks in the same write.
+    async fn store_parts(&self, parts: BTreeMap<String, Part>) -> Result<(), IntakeError> {
+        for (tenant, Part { keys, chunks }) in parts {
+            let mut admitted =
+                self.admit(Delivery { copies: 1, is_relayed: true, ..Delivery::new(PROTOCOL, tenant) })?;
+            admitted.positions = keys.into_iter().map(|key| (key, Vec::new())).collect();
+            admitted.share.grow(2 * chunks.values().flatten().map(Bytes::len).sum::<usize>()).await?;
+            self.store(admitted, move |_, _| Ok(accepted_of(chunks))).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Saves `numbers`, and then reads their first chunks. Returns these by their tenants, and the next number.
+fn read_parts(store: &Store, numbers: Range<u64>, chunks_max: usize) -> Result<(BTreeMap<String, Part>, u64), Failure> {
+    // This also waits for the writes of deliveries whose clients have disconnected.
+    store.commit_settings([(NUMBERS_KEY.to_owned(), encode_numbers(&numbers))].into()).map_err(failed)?;
+    let (mut parts, mut bytes, mut next) = (BTreeMap::<String, Part>::new(), 0, numbers.start);
+    while next < numbers.end.min(numbers.start + chunks_max as u64) && bytes < RELEASE_BYTES {
+        if let Some(value) = store.setting(&key(next)).map_err(unreadable)? {
+            let (tenant, window, chunk): (_, _, Bytes) = codec::decode_large(VERSION, &value).map_err(unreadable)?;
+            Chunk::decode(&chunk).map_err(unreadable)?;
+            bytes += chunk.len();
+            let part = parts.entry(tenant).or_default();
+            part.keys.push(key(next));
+            part.chunks.entry(window).or_default().push(chunk);
+        }
+        next += 1;
+    }
+    Ok((parts, next))
+}
+
+fn accepted_of(chunks: BTreeMap<Window, Vec<Bytes>>) -> Accepted {
+    let mut accepted = Accepted::default();
+    for (window, chunks) in chunks {
+        let mut record_count = 0;
+        for chunk in chunks.iter().flat_map(|chunk| Chunk::decode(chunk)) {
+            record_count += u64::from(chunk.record_count());
+            accepted.lines_bytes += chunk.records().flatten().map(|record| record.line.len() as u64).sum::<u64>();
+        }
+        accepted.record_count += record_count;
+        accepted.groups.push(Group { window, chunks, record_count });
+    }
+    accepted
+}
+
+fn key(number: u64) -> String {
+    format!("{NUMBERS_KEY}/{number:016x}")
+}
+
+fn encode_numbers(numbers: &Range<u64>) -> Vec<u8> {
+    codec::encode(VERSION, numbers)
+}
+
+fn unreadable(error: impl std::fmt::Display) -> Failure {
+    Failure::new(format!("cannot read the held records: {error}"))
+}
+
+fn failed(error: impl std::fmt::Display) -> Failure {
+    Failure::new(format!("cannot release the held records: {error}"))
+}
+
+/// The setting with the numbers of the held chunks. It exists from the first start of a new node until the release.
+const NUMBERS_KEY: &str = "held";
+const VERSION: u8 = 1;
+/// The value of the label `protocol` in metrics.
+const PROTOCOL: &str = "held";
+/// Approximate size of the chunks that are released together.
+const RELEASE_BYTES: usize = 2 << 20;
+/// Maximum chunks that are released together.
+const CHUNKS_MAX: usize = 4_096;
+/// Time without progress after which the release reports a failure.
+const STALL_MAX: Duration = Duration::from_secs(30);
+/// Replaces the messages about rejected records, which quote labels.
+const WITHHELD: &str = "details are left out, because this node does not know the rules of its mesh yet";
