@@ -58,8 +58,8 @@ pub(super) struct Delete {
     /// Only show the entries, and delete nothing
     #[arg(long, requires = "selection", conflicts_with = "action")]
     dry_run: bool,
-    /// Erase the entries at once, and keep the query secret if it can be. This needs an admin, and cannot be undone. Without
-    /// --since or --from, the command exits with 4 if older entries match too
+    /// Erase the entries at once, and keep the query secret if it can be. This needs an admin, and cannot be undone. The
+    /// command exits with 4 if matching entries stay before the default --since, or after the default --to
     #[arg(long, conflicts_with = "action")]
     now: bool,
     /// Keep the query out of lists and the audit trail, and store only hashes of its texts
@@ -134,8 +134,9 @@ impl Delete {
         }
         let has_entries = self.show_entries(&range, self.preview(node, logql, &range)?)?;
         let older = (self.text.is_none() && !self.has_start.0).then(|| self.older(node, logql, range.start)).flatten();
-        older.iter().for_each(|older| warn(older));
-        let done = if older.is_some() && self.now && !self.dry_run { Exit::Incomplete } else { Exit::Done };
+        let later = (self.text.is_none() && self.period.to.is_none()).then(|| self.later(node, logql)).flatten();
+        older.iter().chain(&later).for_each(|left| warn(left));
+        let done = if older.or(later).is_some() && self.now && !self.dry_run { Exit::Incomplete } else { Exit::Done };
         if !has_entries {
             return Ok(done);
         }
@@ -197,6 +198,15 @@ impl Delete {
             }
             Ok(_) | Err(_) => Some(format!("older entries may match and stay, from before {before}; {advice}")),
         }
+    }
+
+    /// Returns a sentence about the matching entries that are dated ahead, if there are any. A deletion of their times would
+    /// also hide the entries that are yet to arrive.
+    fn later(&self, node: &Node<'_>, logql: &str) -> Option<String> {
+        let [start, end] = AHEAD.map(|ahead| now().saturating_add(ahead));
+        let count = self.preview(node, logql, &TimeRange { start, end }).ok()?.count.filter(|count| *count > 0)?;
+        let advice = "delete them when their time has come, or use --text";
+        Some(format!("matching entries that are dated ahead stay: {}; {advice}", human_count(count)))
     }
 
     fn submit(&self, node: &Node<'_>, logql: &str, range: &TimeRange) -> Result<(), Failure> {
@@ -455,6 +465,8 @@ const TEXT_NOTICE: &str = "Besides the following entries, this covers those that
     service_name. Its erasure also blanks the text in the audit trail, alerts, views, dashboards, silences and baselines.";
 /// How far back the command looks for older entries. By default, a query can cover ten years.
 const OLDER_DAYS_MAX: u64 = 3_600;
+/// The times that count as ahead, up to the greatest `limits.future_max`.
+const AHEAD: [Duration; 2] = [Duration::from_secs(1), Duration::from_hours(24)];
 /// Maximum size of a query that is read. The node accepts much less.
 const INPUT_BYTES_MAX: u64 = 16 << 10;
 /// Maximum time to wait for an answer. Longer than any sensible `query.timeout`.

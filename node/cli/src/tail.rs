@@ -26,6 +26,9 @@ use super::words::{Searching, aloud, is_words};
 use super::{Exit, Failure};
 
 /// Prints new log entries of all nodes as they arrive.
+///
+/// After a lost connection, it prints the missed entries. These may be dated up to 30 minutes, or 100,000 entries, before the
+/// newest printed one.
 #[derive(Debug, Args)]
 pub(super) struct Tail {
     /// The entries to print, in words, such as 'timeout -health', or in LogQL, such as '{app="web"} |= "error"'

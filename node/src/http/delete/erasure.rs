@@ -11,15 +11,15 @@ use logmesh_api::deletions::{
     EXAMPLES_MAX, ErasureStage, ErasureStatus, NodeRemains, Preview, RemainsReason, RequestProgress, count_query,
 };
 use logmesh_logql::{Encoding, Expr, LogExpr, QueryParams, QueryResult, parse, write_streams};
-use logmesh_protocol::deletion::{Deletion, DeletionId};
+use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{ErasureError, Remains, Replica, RequestStage, RequestStatus};
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{Scope, Texts};
-use logmesh_runtime::clock::rfc3339;
+use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::facts::erases_texts;
 
-use super::{Request, find, in_whole_entry, read, read_deletion, read_selection, show, stopping, untouched};
+use super::{Request, find, in_whole_entry, read, read_deletion, read_selection, show, stopping, time, untouched};
 use crate::app::{App, SharedApp};
 use crate::http::caller::Caller;
 use crate::http::params::Params;
@@ -106,22 +106,28 @@ pub(in crate::http) async fn status(
 }
 
 /// `POST /logmesh/v1/deletions/preview`. The audit trail does not get the query, so this returns only a few lines, and
-/// the trail gets their times.
+/// the trail gets their times. A query with a start in the future shows the entries that no deletion can cover yet.
 pub(in crate::http) async fn preview(State(app): State<SharedApp>, request: Request) -> Result<Json<Preview>, Refused> {
     let (caller, params) = read(request).await?;
-    let (deletion, log) = read_deletion(&app, &caller, &params.with("secret", "true")).await?;
+    let params = params.with("secret", "true");
+    let (log, start, end) = match time(&params, "start")? {
+        Some(start) if start > Clock::timestamp() && !params.contains("text") => {
+            (read_selection(&params)?.1, start, time(&params, "end")?.unwrap_or(start).max(start))
+        }
+        Some(_) | None => read_deletion(&app, &caller, &params).await.map(|(row, log)| (log, row.start, row.end))?,
+    };
     if !caller.grant().has(Right::Read) {
         return Ok(Json(Preview::default()));
     }
-    let (scope, Deletion { start, end, .. }) = (caller.scope()?, &deletion);
+    let scope = caller.scope()?;
     app.limiter.readers(&scope.charged).start_request()?;
     caller.audit_in_full();
-    if !Texts::is_of(&deletion) {
-        return Ok(Json(search(&app, (&caller, &scope), log, (*start, *end)).await?));
+    if !params.contains("text") {
+        return Ok(Json(search(&app, (&caller, &scope), log, (start, end)).await?));
     }
-    let start = end.saturating_sub(PREVIEWED_MAX).max(*start);
+    let start = end.saturating_sub(PREVIEWED_MAX).max(start);
     // A search that exceeds a limit must not prevent the deletion.
-    Ok(Json(search(&app, (&caller, &scope), in_whole_entry(log), (start, *end)).await.unwrap_or_default()))
+    Ok(Json(search(&app, (&caller, &scope), in_whole_entry(log), (start, end)).await.unwrap_or_default()))
 }
 
 /// Counts the entries of a query, and returns the newest.

@@ -9,7 +9,7 @@ use super::{HOUR_NANOS, MARKER, is_erased, wait_status};
 use crate::harness::{Mesh, Weight, count, find_all, now_nanos};
 
 #[test]
-fn the_default_hour_names_older_matches() {
+fn the_default_hour_names_older_and_later_matches() {
     let _turn = Weight::Light.turn();
     let (mesh, now) = (Mesh::start(1, &[]), now_nanos());
     let (client, query) = (mesh.client(0), format!("{{app=`shop`}}|=`{MARKER}`"));
@@ -25,6 +25,9 @@ fn the_default_hour_names_older_matches() {
     assert!(!client.run(&format!("delete {query} --since 3h --now --yes")).contains("older"));
     client.run(&format!("delete {query} --since 3600d --now --yes"));
     assert!(!client.run(&format!("delete {query} --now --yes")).contains("older"));
+    client.push(&json!({ "app": "shop" }), [[(now_nanos() + HOUR_NANOS / 30).to_string(), MARKER.into()]]);
+    assert!(client.run_expecting(4, &format!("delete {query} --since 1d --now --yes")).contains("ahead stay: 1"));
+    assert!(client.run(&format!("delete {query} --dry-run")).contains("ahead stay: 1"));
 }
 
 #[test]
