@@ -17,6 +17,7 @@ use crate::labels::LabelError;
 use crate::limits::Limits;
 use crate::metadata::Metadata;
 use crate::order::{Order, Repeats};
+use crate::shift::Shift;
 use crate::table::{Columns, Header, Row, Rows};
 use crate::text::{Encoding, Splitter, parse_encoding};
 use crate::timestamps::{Finding, Neighbours, TimestampFormat, TimestampReader, zone_named};
@@ -79,6 +80,9 @@ pub fn decode_as(
     // Some clients name Latin-1 whatever they send.
     let encoding = reading.encoding.filter(|_| body.contains(&0) || std::str::from_utf8(body).is_err());
     let (mut metadata, mut times) = (Metadata::new(limits), Times::new(reading, limits, now));
+    if times.has_format {
+        times.shift = shift_of(Times::new(reading, limits, now), encoding, body);
+    }
     let mut push = |columns: Option<&Columns>, record: &str, rest: &[u8]| {
         let row = Row::of(columns, record);
         metadata.clear();
@@ -99,6 +103,15 @@ pub fn decode_as(
     Ok(Accepted { doubts: times.doubts, ..collector.finish() })
 }
 
+/// Returns the shift that `logmesh push` gives a file with this text.
+fn shift_of(mut times: Times, encoding: Option<&'static Encoding>, body: &[u8]) -> Shift {
+    let (mut splitter, mut shift) = (Splitter::new(encoding, usize::MAX), Shift::new(None));
+    let first = Vec::from_iter(splitter.lines(body, true).filter(|line| !line.is_blank()).take(2));
+    let mut given = Vec::from_iter(first.iter().map(|line| times.of(&line.text, &Row::default(), &[])));
+    shift.apply(&Vec::from_iter(first.iter().map(|line| line.text.as_bytes())), &mut given);
+    shift
+}
+
 /// The times of the lines of one request.
 struct Times {
     reader: TimestampReader,
@@ -113,6 +126,7 @@ struct Times {
     neighbours: Neighbours,
     objects: Order,
     repeats: Repeats,
+    shift: Shift,
     doubts: Doubts,
 }
 
@@ -132,6 +146,7 @@ impl Times {
             neighbours: Neighbours::default(),
             objects: Order::default(),
             repeats: Repeats::new(TIMESTAMPS_MAX),
+            shift: Shift::new(None),
             doubts: Doubts::default(),
         }
     }
@@ -155,7 +170,7 @@ impl Times {
         }
         if self.has_format {
             self.last = found.map(|found| found.nanos).or(self.last);
-            return self.last.map_or(arrival, |last| self.repeats.next(last));
+            return self.last.map_or(arrival, |last| self.shift.moved(self.repeats.next(last)));
         }
         // A field such as `date` or a wrong guess of the zone must not get a line rejected.
         let is_certain =
@@ -308,8 +323,10 @@ mod tests {
             (None, r#"{"time":"2023-11-15 07:13:20"}"#, &[0]),
             (None, &format!("{fine}\n{fine}"), &[7 - SECOND, 8 - SECOND]),
         ] {
-            let times: Vec<i64> =
-                times_and_lines([None, None, zone], body.as_bytes()).iter().map(|row| row.0).collect();
+            let found = times_and_lines([None, None, zone], body.as_bytes());
+            let shift = found[0].0 - expected[0];
+            assert!(if zone.is_some() { (1..1_000_000).contains(&shift) } else { shift == 0 }, "{body}");
+            let times = Vec::from_iter(found.iter().map(|row| row.0 - shift));
             assert_eq!(times, expected, "{body}");
         }
         assert!(Reading::parse(None, Some("soon"), None).is_err() && Reading::parse(None, None, Some("Mars")).is_err());

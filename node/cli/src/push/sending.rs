@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
+use logmesh_ingest::Shift;
 use logmesh_ingest::table::Row;
 use logmesh_ingest::timestamps::TimestampReader;
 use logmesh_runtime::config::show_duration;
@@ -86,6 +87,7 @@ impl Sending<'_> {
         // Lines from a pipe do not need timestamps: they arrive as they are written, so the current time is correct.
         let needs_timestamps = reader.is_some() && modified.is_some();
         let mut times = LineTimes::new(reader, modified.is_none());
+        let mut shift = Shift::new(modified.map(|_| source.id));
         let text = match source.text(&self.bar, self.push.encoding.0.is_some()) {
             Ok(text) => text,
             Err(error) => {
@@ -108,6 +110,7 @@ impl Sending<'_> {
             let lines: Vec<&[u8]> = piece.records.iter().map(String::as_bytes).collect();
             let rows = piece.rows();
             let mut given = times.of(&lines, &rows);
+            shift.apply(&lines, &mut given);
             self.shared.iter().for_each(|shared| shared.separate(&lines, &mut given));
             self.warn_of(&name, &piece, &rows, &times);
             let sent = requests(&self.push.labels(), &lines, &rows, &given);

@@ -22,7 +22,7 @@ pub(super) struct Source {
     /// When the file was last written. None for a pipe or anything else that is not a file.
     pub(super) modified: Option<jiff::Timestamp>,
     /// The numbers of the device and the inode.
-    id: (u64, u64),
+    pub(super) id: (u64, u64),
     file: File,
 }
 
