@@ -273,7 +273,7 @@ fn try_lines(
 
 /// Returns the chunks that a node makes of some lines. Their records have a detected level.
 fn encode(labels: &Labels, lines: &[String]) -> io::Result<Vec<Bytes>> {
-    let (limits, now) = (Limits::default(), now());
+    let (limits, now) = (Limits { keeps_whole: true, ..Limits::default() }, now());
     let mut records = Records::new(&limits, now);
     let stream = records.stream(&Vec::from_iter(labels.iter()));
     for (nanos, line) in (0..).zip(lines) {

@@ -1,15 +1,17 @@
 //! The result of decoding a request: the accepted records, encoded in chunks and grouped by window, and the reasons for
 //! rejecting others.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
+use logmesh_base::record::{RecordRef, put_metadata};
 use logmesh_base::segment::Window;
 use logmesh_base::time::Timestamp;
 
 use crate::adapted::Adapted;
+use crate::metadata::ORIGINAL_TIMESTAMP;
 use crate::timestamps::Doubt;
 
 /// The result of decoding a body.
@@ -27,6 +29,47 @@ pub struct Accepted {
     pub rejected: Rejected,
     /// The records whose times may be wrong.
     pub doubts: Doubts,
+    /// The place in the request of each record of each group, if the protocol answers for each record.
+    pub numbers: BTreeMap<Window, VecDeque<u64>>,
+    /// Whether a record that is too old gets the time of its arrival, because its sender would not learn of a rejection.
+    pub restamps: bool,
+    /// Whether [`Accepted::fit`] splits a long line into several records, instead of cutting out its middle.
+    pub splits: bool,
+}
+
+impl Accepted {
+    /// Removes the [numbers](Accepted::numbers) of the first records of a window.
+    pub fn take_numbers(&mut self, window: Window, count: u32) -> Vec<u64> {
+        let numbers = self.numbers.get_mut(&window);
+        numbers.map(|numbers| numbers.drain(..numbers.len().min(count as usize)).collect()).unwrap_or_default()
+    }
+
+    /// Adapts or rejects a decoded record that is too old for its retention class. Returns its new time and metadata, if it
+    /// is adapted.
+    pub fn on_too_old(
+        &mut self,
+        record: &RecordRef<'_>,
+        number: Option<u64>,
+        sentence: &str,
+        now: Timestamp,
+    ) -> Option<(Timestamp, Vec<u8>)> {
+        if !self.restamps {
+            self.rejected.add_old(record.timestamp, sentence);
+            self.rejected.late.extend(number);
+            self.record_count -= 1;
+            self.lines_bytes -= record.line.len() as u64;
+            return None;
+        }
+        let (arrival, mut metadata) = (now.saturating_add(Duration::from_nanos(self.adapted.count)), Vec::new());
+        self.adapted.count += 1;
+        self.adapted.explain(Some("mesh.retention"), || format!("a timestamp is {sentence}"));
+        if record.metadata().iter().all(|(name, _)| *name != ORIGINAL_TIMESTAMP) {
+            let sent = jiff::Timestamp::from_nanosecond(record.timestamp.as_nanos().into()).unwrap_or_default();
+            put_metadata(&mut metadata, ORIGINAL_TIMESTAMP, &sent.to_string());
+        }
+        metadata.extend_from_slice(record.metadata);
+        Some((arrival, metadata))
+    }
 }
 
 /// The number of records with each doubt about their time.
@@ -70,6 +113,8 @@ pub struct Rejected {
     pub limits: BTreeSet<&'static str>,
     /// Explanations that the caller adds to the messages.
     pub notes: Vec<String>,
+    /// The [numbers](Accepted::numbers) of the records that were rejected after decoding.
+    pub late: BTreeSet<u64>,
 }
 
 /// Records that were rejected because of their timestamps. If the node's clock is wrong, they may have been rejected by
@@ -107,7 +152,7 @@ impl Rejected {
     }
 
     /// Counts a decoded record that is too old to be stored.
-    pub fn add_old(&mut self, timestamp: Timestamp, sentence: &str) {
+    fn add_old(&mut self, timestamp: Timestamp, sentence: &str) {
         self.untimely.latest_old = self.untimely.latest_old.max(Some(timestamp));
         match self.first.iter().any(|known| known == sentence) {
             true => self.count += 1,

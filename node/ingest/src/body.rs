@@ -197,7 +197,7 @@ const SHOWN_CHARACTERS_MAX: usize = 200;
 
 /// Base-2 logarithm of the maximum zstd window: 8 MiB, the limit of RFC 9659. The decoder allocates the window size
 /// that a frame requests.
-const ZSTD_WINDOW_LOG_MAX: u32 = 23;
+pub(crate) const ZSTD_WINDOW_LOG_MAX: u32 = 23;
 
 #[cfg(test)]
 mod tests {

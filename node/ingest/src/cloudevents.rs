@@ -6,7 +6,7 @@ use jiff::tz::TimeZone;
 
 use crate::accepted::Accepted;
 use crate::body::BodyError;
-use crate::entries::{Arrival, Entries, Entry};
+use crate::entries::{Arrival, Entries, Entry, Id};
 use crate::json::{Json, JsonError};
 use crate::limits::Limits;
 use crate::timestamps::read_value;
@@ -88,7 +88,8 @@ fn put_bytes(limits: &Limits, entry: &mut Entry, data: &[u8]) {
     });
 }
 
-fn push(entries: &mut Entries<'_>, entry: Entry) -> Result<(), BodyError> {
+fn push(entries: &mut Entries<'_>, mut entry: Entry) -> Result<(), BodyError> {
+    entry.id = entry.metadata.iter().find(|(name, _)| name == "ce_id").map(|(_, id)| Id::stored(id));
     if entry.overflows || entry.metadata.iter().any(|(name, _)| name == "ce_id" || name == "ce_type") {
         return entries.push_adapted(entry);
     }

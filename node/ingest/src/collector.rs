@@ -30,6 +30,8 @@ pub(crate) struct RecordCollector<'a> {
     limits: &'a Limits,
     now: Timestamp,
     restamp: Restamp,
+    first_arrival: Option<i64>,
+    is_numbered: bool,
     oldest: i64,
     newest: i64,
     streams: Vec<Stream>,
@@ -59,6 +61,8 @@ impl<'a> RecordCollector<'a> {
             limits,
             now,
             restamp: Restamp::Never,
+            first_arrival: None,
+            is_numbered: false,
             // Windows start in 1970.
             oldest: now.saturating_sub(limits.past_max).as_nanos().max(0),
             newest: now.saturating_add(limits.future_max).as_nanos(),
@@ -80,6 +84,11 @@ impl<'a> RecordCollector<'a> {
     pub(crate) fn expecting(self, bytes: usize) -> Self {
         // Each record also gets its level.
         Self { expected_bytes: bytes + bytes / 4, ..self }
+    }
+
+    /// Makes the result have [`Accepted::numbers`].
+    pub(crate) fn numbered(self) -> Self {
+        Self { is_numbered: true, ..self }
     }
 
     pub(crate) fn limits(&self) -> &'a Limits {
@@ -181,6 +190,10 @@ impl<'a> RecordCollector<'a> {
         let grown = group.push((stream, labels), timestamp, metadata, line);
         self.chunks_bytes = self.chunks_bytes.saturating_add(grown);
         self.limits.check_chunks(self.chunks_bytes)?;
+        if self.is_numbered {
+            let number = self.accepted.record_count + self.accepted.rejected.count;
+            self.accepted.numbers.entry(group.window).or_default().push_back(number);
+        }
         self.accepted.record_count += 1;
         self.accepted.lines_bytes += line.len() as u64;
         Ok(())

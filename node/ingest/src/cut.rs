@@ -26,6 +26,19 @@ pub(crate) fn cut_plain(text: &str, bytes_max: usize) -> Cow<'_, str> {
     Cow::Owned(ends(text, bytes_max).concat())
 }
 
+/// Splits a line into at least one piece. Prefers to cut after a space, so that searches see whole words.
+pub fn pieces(line: &str, bytes_max: usize) -> impl Iterator<Item = &str> {
+    let mut rest = Some(line);
+    std::iter::from_fn(move || {
+        let line = rest?;
+        let longest = &line[..line.floor_char_boundary(bytes_max.max(char::MAX.len_utf8()))];
+        let space = (longest.len() < line.len()).then(|| longest.rfind(' ').filter(|at| *at > bytes_max / 2));
+        let (piece, after) = line.split_at(space.flatten().map_or(longest.len(), |at| at + 1));
+        rest = Some(after).filter(|after| !after.is_empty());
+        Some(piece)
+    })
+}
+
 /// Returns the greatest length to which texts can be cut so that they have at most `bytes` together.
 pub(crate) fn common_length(mut lengths: Vec<usize>, mut bytes: usize) -> usize {
     lengths.sort_unstable();
@@ -161,7 +174,8 @@ impl<'a> Kept<'a> {
     }
 }
 
-const MARK: &str = "[…cut…]";
+/// Stands for the part that a text has lost.
+pub const MARK: &str = "[…cut…]";
 const QUOTED_MARK: &str = "\"[…cut…]\"";
 /// Minimum limit that leaves space for a mark and two ends.
 pub(crate) const MARKED_BYTES_MIN: usize = 128;

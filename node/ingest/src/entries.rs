@@ -40,6 +40,8 @@ impl Arrival<'_> {
 pub(crate) struct Entry {
     labels: Vec<(&'static str, String)>,
     pub(crate) nanos: Option<i64>,
+    /// The id that the sender repeats when it sends the entry again.
+    pub(crate) id: Option<Id>,
     /// Why the time may be wrong or is missing.
     pub(crate) doubt: Option<Doubt>,
     /// The fields of a document.
@@ -50,6 +52,23 @@ pub(crate) struct Entry {
     metadata_bytes: usize,
     /// Whether the fields would have to be cut or joined to fit into the metadata.
     pub(crate) overflows: bool,
+}
+
+/// Tells an entry from an equal one, and stays the same when it is sent again.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Id {
+    pub(crate) name: String,
+    /// The place among the entries that share the name.
+    pub(crate) index: u64,
+    /// Whether the time and the metadata already tell the entry from others, so that all nodes store it alike.
+    pub(crate) is_stored: bool,
+}
+
+impl Id {
+    /// Returns an id that the metadata of its entry has.
+    pub(crate) fn stored(name: &str) -> Self {
+        Self { name: name.to_owned(), index: 0, is_stored: true }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -159,14 +178,16 @@ impl<'a> Entries<'a> {
         Self { collector: self.collector.restamping(restamp), ..self }
     }
 
+    /// Makes the result have [`Accepted::numbers`].
+    pub(crate) fn numbered(self) -> Self {
+        Self { collector: self.collector.numbered(), ..self }
+    }
+
     /// Adapts an entry to the limits and pushes it.
     pub(crate) fn push_adapted(&mut self, mut entry: Entry) -> Result<(), BodyError> {
         entry.labels.push(("job", self.job.to_owned()));
         entry.labels.sort_unstable();
-        let nanos = match entry.nanos {
-            Some(nanos) => self.arrival.order.refine(&entry.labels, nanos),
-            None => self.collector.time_of_arrival(),
-        };
+        let nanos = self.time_of(&entry);
         if let Some(doubt) = entry.doubt {
             self.doubts.add(doubt);
         }
@@ -183,6 +204,25 @@ impl<'a> Entries<'a> {
             if is_name(name) { self.metadata.put_own(name, value) } else { self.metadata.put(name, value) }
         }
         self.collector.push(stream, nanos, &self.metadata, &entry.line)
+    }
+
+    /// Returns a time that keeps an entry apart from equal ones. An entry that is sent again with its id gets the same time.
+    fn time_of(&mut self, entry: &Entry) -> i64 {
+        let Arrival { limits, now, order } = self.arrival;
+        self.collector.set_first_arrival(None);
+        let (arrival, refined) = (self.collector.time_of_arrival(), |nanos| order.refine(&entry.labels, nanos));
+        let Some(id) = &entry.id else { return entry.nanos.map_or(arrival, refined) };
+        let oldest = now.saturating_sub(limits.past_max).as_nanos();
+        let first = |nanos| order.first_time((id, &entry.labels, entry.nanos, &entry.line), nanos, oldest);
+        match entry.nanos {
+            None => first(arrival),
+            Some(nanos) if !self.arrival.is_timely(nanos) => {
+                self.collector.set_first_arrival(Some(first(arrival)));
+                nanos
+            }
+            Some(nanos) if id.is_stored || nanos % 1000 != 0 => nanos,
+            Some(nanos) => first(refined(nanos)),
+        }
     }
 
     /// Returns the records that were rejected so far.

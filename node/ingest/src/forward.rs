@@ -1,6 +1,7 @@
 //! The Forward protocol of Fluentd and Fluent Bit, version 1, in the modes Message, Forward, PackedForward and
 //! CompressedPackedForward. The handshake with a shared key is not supported.
 
+mod parts;
 mod pieces;
 #[cfg(test)]
 mod tests;
@@ -12,14 +13,16 @@ use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
 use jiff::tz::TimeZone;
 
+pub use self::parts::Parts;
 pub use self::pieces::Pieces;
 use self::pieces::{OpenLine, Piece};
 use crate::accepted::Accepted;
 use crate::body::{BodyError, decompress, shortened};
 use crate::cut::cut_plain;
-use crate::entries::{Arrival, Entries, Entry};
+use crate::entries::{Arrival, Entries, Entry, Id};
 use crate::limits::Limits;
 use crate::msgpack::{Reader, Token};
+use crate::order::Repeats;
 use crate::timestamps::read_value;
 use crate::wire::text;
 
@@ -34,6 +37,10 @@ pub struct Message {
     compression: Option<String>,
     /// The encoded id of the message, if the sender expects an acknowledgement.
     chunk: Option<Bytes>,
+    /// A text that tells the message from others, and stays the same when it is sent again.
+    id: Option<String>,
+    /// Whether this is one of [`Parts`], but not the first.
+    is_continued: bool,
     /// Whether the message contains Fluent Bit's metrics or traces.
     is_other_signal: bool,
 }
@@ -58,9 +65,9 @@ impl Message {
         }
     }
 
-    /// Returns whether the sender expects an acknowledgement.
+    /// Returns whether the sender may expect an acknowledgement.
     pub fn is_acknowledged(&self) -> bool {
-        self.chunk.is_some()
+        self.id.is_some()
     }
 
     /// Returns the response that tells the sender that the message is durable, if the sender expects one.
@@ -85,19 +92,54 @@ impl Message {
             }
             Token::Boolean(_) | Token::Map(_) => return None,
         });
-        let Some(Token::Map(options)) = reader.token() else { return Some(message) };
+        message.read_options(frame, reader)?;
+        Some(message)
+    }
+
+    fn read_options(&mut self, frame: &Bytes, mut reader: Reader<'_>) -> Option<()> {
+        let Some(Token::Map(options)) = reader.token() else { return Some(()) };
         for _ in 0..options {
             let (name, value) = (reader.values(1)?, reader.values(1)?);
             match (name.peek()?, value.peek()?) {
-                (Token::Bytes(b"chunk"), Token::Bytes(_)) => message.chunk = Some(frame.slice_ref(value.0)),
-                (Token::Bytes(b"compressed"), Token::Bytes(name)) if name != b"text" => {
-                    message.compression = Some(shortened(&text(name)));
+                (Token::Bytes(b"chunk"), Token::Bytes(id)) => {
+                    (self.chunk, self.id) = (Some(frame.slice_ref(value.0)), Some(shortened(&text(id))));
                 }
-                (Token::Bytes(b"fluent_signal"), Token::Integer(signal)) => message.is_other_signal = signal != 0,
+                (Token::Bytes(b"compressed"), Token::Bytes(name)) if name != b"text" => {
+                    self.compression = Some(shortened(&text(name)));
+                }
+                (Token::Bytes(b"fluent_signal"), Token::Integer(signal)) => self.is_other_signal = signal != 0,
                 _ => {}
             }
         }
-        Some(message)
+        Some(())
+    }
+}
+
+/// The state between the events of a message, which may come in [`Parts`].
+#[derive(Clone, Debug, Default)]
+struct Progress {
+    /// The id of the last event.
+    id: Option<Id>,
+    /// The coarse times so far.
+    repeats: Option<Repeats>,
+    /// The attributes of the present group of Fluent Bit.
+    group: String,
+}
+
+impl Progress {
+    /// Gives an entry its id. Equal entries of a list get different times, which depend on nothing but their message, so
+    /// that all nodes store it alike. Single events keep the order of their arrival instead.
+    fn identify(&mut self, limits: &Limits, entry: &mut Entry) {
+        let Some(id) = &mut self.id else { return };
+        id.index += 1;
+        if let Some(nanos) = entry.nanos.filter(|nanos| id.is_stored && nanos % 1000 == 0) {
+            let distinct = self.repeats.get_or_insert_with(|| Repeats::new(TIMESTAMPS_MAX)).next(nanos);
+            let is_coarse = nanos % 1_000_000 == 0;
+            let shift = if is_coarse { 0 } else { checksum(id.name.as_bytes()) % SHIFT_NANOS_MAX };
+            entry.nanos = Some(distinct.saturating_add(shift.into()));
+            entry.field(limits, "fluent_chunk", if is_coarse { &id.name } else { "" });
+        }
+        entry.id = Some(id.clone());
     }
 }
 
@@ -120,6 +162,9 @@ pub fn decode(
     pieces: &mut Pieces,
     bounds: Bounds,
 ) -> Result<Accepted, BodyError> {
+    // The sender would not learn of a rejection, and the size of the messages bounds both.
+    let limits = &Limits { streams_max: usize::MAX, windows_max: usize::MAX, ..arrival.limits.clone() };
+    let arrival = Arrival { limits, ..arrival };
     let mut decoder = Decoder { arrival, entries: Entries::new(arrival, "fluent"), pieces, bounds };
     messages.iter().try_for_each(|message| decoder.message(message))?;
     let ended = decoder.pieces.expire(bounds.now, bounds.pieces_bytes_max, messages.is_empty());
@@ -137,12 +182,16 @@ struct Decoder<'a> {
 impl Decoder<'_> {
     fn message(&mut self, message: &Message) -> Result<(), BodyError> {
         self.pieces.on_message(message.acknowledgement());
+        if !message.is_continued {
+            let id = message.id.clone().map(|name| Id { name, index: 0, is_stored: !message.is_single });
+            self.pieces.progress = Progress { id, ..Progress::default() };
+        }
         if message.is_other_signal {
             self.entries.rejected().add(|| "a message contains metrics or traces; send only logs".to_owned());
             return Ok(());
         }
         let events = self.unpack(message)?;
-        let (mut events, mut group) = (Reader(&events), String::new());
+        let (mut events, mut group) = (Reader(&events), std::mem::take(&mut self.pieces.progress.group));
         while !events.0.is_empty() {
             let event = next_event(&mut events, message.is_single).unwrap_or(Reader(&[]));
             if let Some(attributes) = group_attributes(event) {
@@ -154,6 +203,7 @@ impl Decoder<'_> {
                 self.push(&message.tag, event, &group)?;
             }
         }
+        self.pieces.progress.group = group;
         Ok(())
     }
 
@@ -182,6 +232,7 @@ impl Decoder<'_> {
             "fluent_group",
             &cut_plain(group, 2 * self.arrival.limits.metadata_bytes_max + 1),
         );
+        self.pieces.progress.identify(self.arrival.limits, &mut entry);
         self.entries.push_adapted(entry)
     }
 }
@@ -259,6 +310,16 @@ fn nanos(arrival: Arrival<'_>, time: Token<'_>) -> Option<i64> {
     }
 }
 
+fn checksum(bytes: &[u8]) -> u32 {
+    let mut crc = flate2::Crc::new();
+    crc.update(bytes);
+    crc.sum()
+}
+
+/// Maximum timestamps that a message remembers, in 64 KiB.
+const TIMESTAMPS_MAX: usize = 4096;
+/// Bound of the nanoseconds that keep the events of two messages apart if they have the same microsecond.
+const SHIFT_NANOS_MAX: u32 = 900;
 /// A map with one entry, and its key `ack`.
 const ACK_PREFIX: &[u8] = b"\x81\xa3ack";
 /// Values of a record that are nested deeper are stored in hexadecimal.

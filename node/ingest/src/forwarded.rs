@@ -17,6 +17,7 @@ use crate::labels::SERVICE_NAME;
 use crate::level::{DETECTED_LEVEL, Level};
 use crate::limits::Limits;
 use crate::metadata::Metadata;
+use crate::moved::{self, MOVED_LABELS};
 
 /// Returns the tenant of an uncompressed batch and the number of records that it claims to have, or why it is malformed.
 pub fn describe(batch: &[u8]) -> Result<(&str, u64), BodyError> {
@@ -113,8 +114,10 @@ impl<'a> Decoder<'a> {
             sent.value(name).filter(|value| value != stamp).map(|value| (format!("sent_{name}"), value.to_owned()))
         });
         let limits = if sent.value(SERVICE_NAME).is_some() { &self.with_service } else { limits };
-        let read = || Ok(sent.iter().map(owned).collect());
-        Ok((self.collector.stream_within(bytes, limits, read, |labels| stamp(&labels, stamps)), replaced.collect()))
+        let read = || Ok(sent.iter().filter(|(name, _)| *name != MOVED_LABELS).map(owned).collect());
+        let moved = sent.value(MOVED_LABELS).into_iter().flat_map(|names| names.split(','));
+        let finish = |labels| stamp(&moved::mark(&labels, moved.collect::<Vec<_>>()), stamps);
+        Ok((self.collector.stream_within(bytes, limits, read, finish), replaced.collect()))
     }
 
     /// Leaves out the level that the forwarder has added, because the collector adds it again.
@@ -186,10 +189,10 @@ mod tests {
 
     #[test]
     fn without_stamps_records_arrive_as_they_were_stored() {
-        let names = Vec::from_iter((0..15).map(|at| format!("l{at}")));
+        let names = Vec::from_iter((0..16).map(|at| format!("l{at}")));
         let many = Vec::from_iter(names.iter().map(|name| (name.as_str(), "v")));
         let long = "x".repeat(1_100_000);
-        for labels in [&[("app", "a")][..], &[("level", "warn")], &[("detected_level", "info")], &many] {
+        for labels in [&[("app", "a")][..], &[("level", "warn")], &[("detected_level", "info")], &many[1..], &many] {
             for metadata in
                 [&[][..], &[("detected_level", "debug")], &[("detected_level", "loud")], &[("a", "b"), ("a", "c")]]
             {

@@ -60,6 +60,11 @@ impl Framer {
         Self { framing, bytes_max, scanned: 0, missing: 1, stream }
     }
 
+    /// Forgets the progress within the first message, because the caller has consumed its bytes.
+    pub fn reset(&mut self) {
+        (self.scanned, self.missing) = (0, 1);
+    }
+
     /// Removes the first message from `buffer` if it is complete. Between calls, the caller may only append to the
     /// buffer. `has_ended` says that no more bytes will follow.
     pub fn next(&mut self, buffer: &mut BytesMut, has_ended: bool) -> Result<Option<Bytes>, FrameError> {
@@ -93,7 +98,7 @@ impl Framer {
         let Some(end) = end.filter(|end| *end <= buffer.len()) else {
             return if has_ended { Err(FrameError::Incomplete) } else { Ok(None) };
         };
-        (self.scanned, self.missing) = (0, 1);
+        self.reset();
         if buffer.get(end) != Some(&b'\r') {
             self.stream = Stream::Delimited;
         }

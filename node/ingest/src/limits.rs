@@ -53,6 +53,9 @@ pub struct Limits {
     /// Maximum windows (hours of record time) of a request. The default is a guess. It exceeds the 169 windows that the
     /// default `past_max` covers.
     pub windows_max: usize,
+    /// Whether lines and metadata beyond their limits stay whole until [`Accepted::fit`](crate::Accepted::fit), so that rules
+    /// can see them. It is no setting.
+    pub keeps_whole: bool,
 }
 
 impl Limits {
@@ -143,6 +146,7 @@ impl Default for Limits {
             chunks_bytes_max: 128 << 20,
             streams_max: 10_000,
             windows_max: 256,
+            keeps_whole: false,
         }
     }
 }

@@ -3,7 +3,9 @@
 mod names;
 mod shrink;
 
-use logmesh_base::record::{Labels, metadata_pairs, put_metadata};
+use std::borrow::Cow;
+
+use logmesh_base::record::{Labels, SAMPLE_RATE, metadata_pairs, put_metadata};
 
 pub(crate) use self::names::{Field, make_distinct, sanitised};
 use crate::collector::RecordError;
@@ -40,6 +42,8 @@ pub(crate) struct Metadata {
     name: String,
     entries_max: usize,
     bytes_max: usize,
+    /// See [`Limits::keeps_whole`].
+    keeps_whole: bool,
 }
 
 /// The names of an entry.
@@ -54,7 +58,8 @@ struct Slot {
 
 impl Metadata {
     pub(crate) fn new(limits: &Limits) -> Self {
-        Self { entries_max: limits.metadata_entries_max, bytes_max: limits.metadata_bytes_max, ..Self::default() }
+        let Limits { metadata_entries_max: entries_max, metadata_bytes_max: bytes_max, keeps_whole, .. } = *limits;
+        Self { entries_max, bytes_max, keeps_whole, ..Self::default() }
     }
 
     pub(crate) fn clear(&mut self) {
@@ -107,7 +112,12 @@ impl Metadata {
             true => RecordError::MetadataEntries { max: self.entries_max },
             false => RecordError::MetadataBytes { max: self.bytes_max },
         });
-        if !self.is_full() {
+        if self.is_full() {
+            return;
+        }
+        if self.keeps_whole {
+            self.append(name, value, slot);
+        } else {
             let is_large = self.text_bytes / LONG_VALUES_MAX > self.bytes_max;
             // With twice the limit, the final cut removes the mark of this one.
             let value = cut(value, if is_large { SURPLUS_TEXT_BYTES_MAX } else { 2 * self.bytes_max + 1 });
@@ -184,8 +194,7 @@ impl Metadata {
     /// `prefix` returns for its index.
     pub(crate) fn put_shared(&mut self, shared: &Metadata, prefix: impl Fn(usize) -> &'static str) {
         shared.excess.iter().for_each(|excess| self.note_excess(excess.clone()));
-        let clash = shared.names().any(|name| self.has(name));
-        if !clash && self.fits(shared.len(), shared.text_bytes) {
+        if self.fits(shared.len(), shared.text_bytes) && !shared.names().any(|name| self.has(name)) {
             let offset = self.bytes.len() as u32;
             let moved = |slot: &Slot| Slot { name: (slot.name.0 + offset, slot.name.1 + offset), ..Slot::default() };
             self.bytes.extend_from_slice(&shared.bytes);
@@ -200,7 +209,8 @@ impl Metadata {
             return;
         }
         for (at, (name, value)) in metadata_pairs(&shared.bytes).into_iter().enumerate() {
-            if self.has(name.as_bytes()) {
+            // Comparing the surplus entries with each other would take too long. They get distinct names later.
+            if self.names().take(self.entries_max).any(|other| other == name.as_bytes()) {
                 self.put(&format!("{}{name}", prefix(at)), value);
             } else {
                 self.put(name, value);
@@ -213,15 +223,16 @@ impl Metadata {
         if !self.is_unfit {
             return self;
         }
-        let (entries_max, bytes_max) = (self.entries_max, self.bytes_max);
-        let mut fitted = Self { entries_max, bytes_max, excess: self.excess.clone(), ..Self::default() };
+        let Self { entries_max, bytes_max, keeps_whole, .. } = self;
+        let mut fitted = Self { entries_max, bytes_max, keeps_whole, excess: self.excess.clone(), ..Self::default() };
         let mut fields = self.fields();
         make_distinct(&mut fields);
         fields.iter().for_each(|field| fitted.note_level(&field.name, &field.value, field.is_own));
         if !fitted.fits(fields.len(), fields.iter().map(|field| field.name.len() + field.value.len()).sum()) {
             fitted.note_excess(RecordError::MetadataBytes { max: bytes_max });
-            let mark_bytes = TRUNCATED.0.len() + TRUNCATED.1.len();
-            shrink::shrink(&mut fields, entries_max.saturating_sub(1), bytes_max.saturating_sub(mark_bytes));
+            if !keeps_whole {
+                shrink_for_mark(&mut fields, entries_max, bytes_max);
+            }
         }
         fields.iter().for_each(|field| fitted.append(&field.name, &field.value, Slot::default()));
         fitted
@@ -289,6 +300,35 @@ impl Metadata {
     }
 }
 
+/// Reduces encoded metadata to the limits, if it is marked as cut. The limits do not apply to the marks of the node.
+pub(crate) fn shrunk<'a>(metadata: &'a [u8], limits: &Limits) -> Cow<'a, [u8]> {
+    let is_mark = |(name, value): &(&str, &str)| {
+        [TRUNCATED.0, ORIGINAL_TIMESTAMP, DETECTED_LEVEL, SAMPLE_RATE].contains(name) && value.len() <= MARK_BYTES_MAX
+    };
+    let (marks, pairs): (Vec<_>, Vec<_>) = metadata_pairs(metadata).into_iter().partition(is_mark);
+    let bytes: usize = pairs.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let fits = pairs.len() <= limits.metadata_entries_max && bytes <= limits.metadata_bytes_max;
+    if fits || marks.iter().all(|(name, _)| *name != TRUNCATED.0) {
+        return metadata.into();
+    }
+    let field = |(name, value): (&'a str, &'a str)| Field {
+        name: name.into(),
+        sent_as: name,
+        is_own: false,
+        value: value.into(),
+    };
+    let (mut fields, mut out) = (Vec::from_iter(pairs.into_iter().map(field)), Vec::new());
+    shrink_for_mark(&mut fields, limits.metadata_entries_max, limits.metadata_bytes_max);
+    fields.iter().for_each(|field| put_metadata(&mut out, &field.name, &field.value));
+    marks.iter().for_each(|(name, value)| put_metadata(&mut out, name, value));
+    out.into()
+}
+
+fn shrink_for_mark(fields: &mut Vec<Field<'_>>, entries_max: usize, bytes_max: usize) {
+    let mark_bytes = TRUNCATED.0.len() + TRUNCATED.1.len();
+    shrink::shrink(fields, entries_max.saturating_sub(1), bytes_max.saturating_sub(mark_bytes));
+}
+
 /// Returns the longest beginning of `text` that has at most `bytes_max`.
 fn prefix(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
@@ -305,7 +345,11 @@ fn varint_bytes(length: usize) -> usize {
 }
 
 /// The mark of a record whose line or metadata was cut.
-pub(crate) const TRUNCATED: (&str, &str) = ("truncated", "true");
+pub const TRUNCATED: (&str, &str) = ("truncated", "true");
+/// The entry with the time of a record that has got the time of its arrival.
+pub(crate) const ORIGINAL_TIMESTAMP: &str = "original_timestamp";
+/// Maximum size of the value of a mark.
+const MARK_BYTES_MAX: usize = 64;
 /// Maximum entries beyond the limit that are kept for joining. Further ones are lost.
 pub(crate) const SURPLUS_ENTRIES_MAX: usize = 4096;
 /// Maximum bytes of a flattened name to which further keys are appended. An object with a longer name stays JSON text.

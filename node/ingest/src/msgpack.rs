@@ -77,6 +77,20 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Consumes only the length of a string or binary value, if one is next.
+    pub(crate) fn bytes_length(&mut self) -> Option<u64> {
+        let mut rest = *self;
+        let length = match Marker::from_u8(rest.take(1)?[0]) {
+            Marker::FixStr(length) => length.into(),
+            Marker::Str8 | Marker::Bin8 => rest.number(1)?,
+            Marker::Str16 | Marker::Bin16 => rest.number(2)?,
+            Marker::Str32 | Marker::Bin32 => rest.number(4)?,
+            _ => return None,
+        };
+        *self = rest;
+        Some(length)
+    }
+
     /// Returns the next token without consuming it.
     pub(crate) fn peek(mut self) -> Option<Token<'a>> {
         self.token()

@@ -10,6 +10,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 #[derive(Clone, Debug, Default)]
 pub struct Order {
     counts: Arc<Mutex<Counts>>,
+    /// The times that records with an id have got.
+    given: Arc<Mutex<Counts>>,
     hasher: RandomState,
     tenant: u64,
 }
@@ -58,14 +60,31 @@ impl Order {
     pub(crate) fn separate(&self, key: impl Hash, nanos: i64) -> i64 {
         let key = self.hasher.hash_one((self.tenant, key, nanos));
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
-        let Counts { recent, older, forgotten } = &mut *counts;
-        let known = recent.get(&key).copied().or_else(|| older.remove(&key));
-        let earlier = known.map_or_else(|| forgotten.first_count(nanos), |(_, count)| count);
-        if recent.len() >= GENERATION_COUNTS_MAX {
-            forgotten.add(std::mem::replace(older, std::mem::take(recent)).into_values());
-        }
-        recent.insert(key, (nanos, earlier.wrapping_add(1)));
+        let earlier = counts.take(key).map_or_else(|| counts.forgotten.first_count(nanos), |(_, count)| count);
+        counts.put(key, (nanos, earlier.wrapping_add(1)));
         nanos.saturating_add(earlier.into())
+    }
+
+    /// Returns the time that an earlier record with this key has got, unless it is before `oldest`. Otherwise returns `nanos`.
+    pub(crate) fn first_time(&self, key: impl Hash, nanos: i64, oldest: i64) -> i64 {
+        let key = self.hasher.hash_one((self.tenant, key));
+        let mut given = self.given.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = given.take(key).map(|(first, _)| first).filter(|first| *first >= oldest).unwrap_or(nanos);
+        given.put(key, (first, 0));
+        first
+    }
+}
+
+impl Counts {
+    fn take(&mut self, key: u64) -> Option<(i64, u32)> {
+        self.recent.get(&key).copied().or_else(|| self.older.remove(&key))
+    }
+
+    fn put(&mut self, key: u64, count: (i64, u32)) {
+        if self.recent.len() >= GENERATION_COUNTS_MAX {
+            self.forgotten.add(std::mem::replace(&mut self.older, std::mem::take(&mut self.recent)).into_values());
+        }
+        self.recent.insert(key, count);
     }
 }
 

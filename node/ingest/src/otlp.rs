@@ -19,23 +19,26 @@ pub use protobuf::decode_protobuf;
 use crate::accepted::Accepted;
 use crate::json::put_json_string;
 
-/// Returns the response body: an `ExportLogsServiceResponse`, with `partial_success` if records were rejected.
-pub fn response(accepted: &Accepted, json: bool) -> Vec<u8> {
+/// Returns the response body: an `ExportLogsServiceResponse`, with `partial_success` if records were rejected or there are
+/// `warnings`. With 0 rejected records, it is a warning that exporters log (OTLP, "Partial Success").
+pub fn response(accepted: &Accepted, warnings: &[String], json: bool) -> Vec<u8> {
     let rejected = &accepted.rejected;
-    if rejected.is_empty() {
+    let sentences = (!rejected.is_empty()).then(|| rejected.to_string()).into_iter().chain(warnings.iter().cloned());
+    let message = Vec::from_iter(sentences).join("; ");
+    if message.is_empty() {
         return if json { b"{}".to_vec() } else { Vec::new() };
     }
     if json {
         // Protobuf's JSON mapping represents 64-bit integers as strings.
         let mut out = format!("{{\"partialSuccess\":{{\"rejectedLogRecords\":\"{}\",\"errorMessage\":", rejected.count);
-        put_json_string(&mut out, &rejected.to_string());
+        put_json_string(&mut out, &message);
         out.push_str("}}");
         return out.into_bytes();
     }
     let (mut partial, mut out) = (vec![REJECTED_LOG_RECORDS_TAG], vec![PARTIAL_SUCCESS_TAG]);
     put_u64(&mut partial, rejected.count);
     partial.push(ERROR_MESSAGE_TAG);
-    put_bytes(&mut partial, rejected.to_string().as_bytes());
+    put_bytes(&mut partial, message.as_bytes());
     put_bytes(&mut out, &partial);
     out
 }

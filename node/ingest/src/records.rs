@@ -66,8 +66,12 @@ mod tests {
         for (labels, stream, moved) in [
             (&[("app", "web"), ("host", "")][..], r#"{app="web"}"#, None),
             (&[("1", "x")], r#"{key_1="x"}"#, None),
-            (&[("a", "1"), ("b", "2"), ("namespace", "n")], r#"{a="1", namespace="n"}"#, Some(("b", "2"))),
-            (&[("a", "12345")], r#"{service_name="unknown_service"}"#, Some(("a", "12345"))),
+            (
+                &[("a", "1"), ("b", "2"), ("namespace", "n")],
+                r#"{a="1", logmesh_moved="b", namespace="n"}"#,
+                Some(("b", "2")),
+            ),
+            (&[("a", "12345")], r#"{logmesh_moved="a", service_name="unknown_service"}"#, Some(("a", "12345"))),
         ] {
             let mut records = Records::new(&limits, NOW);
             let at = records.stream(labels);

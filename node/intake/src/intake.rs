@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_api::rules::Drops;
-use logmesh_ingest::{Accepted, BodyError, Limits, Order, Rejected, Untimely};
+use logmesh_ingest::{Accepted, BodyError, Limits, Order, Rejected, Untimely, decode_unsplit};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::budget::{Budget, Share};
 use logmesh_runtime::clock::Clock;
@@ -264,17 +264,19 @@ impl Intake {
         let doubt = if is_collected { self.doubted_time().await } else { Duration::ZERO };
         let (mut limits, now) = (Self::limits(&tenant, &classifier), Clock::timestamp());
         limits.past_max = limits.past_max.saturating_add(doubt);
+        limits.keeps_whole = rules.exist_for(&tenant.name);
         let (past_max, body_bytes) = (limits.past_max, admitted.body_bytes);
         let decoded = run_decoder(body_bytes, move || {
             let _decoder = decoder;
-            let decoded = decode(&limits, now);
+            let decoded =
+                if is_collected { decode_unsplit(&limits, |limits| decode(limits, now)) } else { decode(&limits, now) };
             charge_waste(&tenant, body_bytes, decoded.as_ref().ok());
             let mut accepted = decoded?;
             let effects = enforce(&rules, &tenant, &limits, &mut accepted)?;
-            let groups = classifier.with_moved(effects.moved_labels()).divide(&mut accepted, now.saturating_sub(doubt));
+            let groups = classifier.divide(&mut accepted, now.saturating_sub(doubt));
             Ok::<_, IntakeError>((accepted, groups, effects, tenant))
         });
-        let (mut accepted, groups, effects, tenant) = decoded.await??;
+        let (mut accepted, groups, mut effects, tenant) = decoded.await??;
         tenant.on_rejected(&mut accepted.rejected);
         if !admitted.delivery.is_answered {
             effects.withhold_quotes(&mut accepted.rejected);
@@ -283,6 +285,7 @@ impl Intake {
         self.metrics.on_accepted(admitted.delivery.protocol, &accepted);
         let copies = self.push(admitted, groups).await?;
         self.forwarding.iter().for_each(|forwarding| forwarding.on_stored());
+        self.rules.keep_ends(&mut effects);
         effects.matched().for_each(|rule| self.matches.add(&rule.id, now));
         if let Some(forwarding) = &self.forwarding {
             effects.applied().for_each(|applied| forwarding.deposits.count(&tenant.name, applied));

@@ -22,7 +22,7 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 use tracing::info;
 
-use self::forward::Session;
+use self::forward::{Session, Streamed};
 use self::sink::{Loss, Message, Sink};
 pub use self::stop::Stop;
 use crate::intake::Intake;

@@ -9,16 +9,19 @@ mod password;
 mod pattern;
 pub mod reach;
 mod sample;
+pub(crate) mod seams;
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use logmesh_analysis::capture::Capture;
 use logmesh_analysis::words::TEXT_BYTES_MAX as WORDS_BYTES_MAX;
 use logmesh_api::hosts::ID_LABEL;
 use logmesh_collect::known_value;
-use logmesh_ingest::{Limits, with_first_level};
+use logmesh_ingest::moved::{MOVED_LABELS, may_lack};
+use logmesh_ingest::{Limits, TRUNCATED, with_first_level};
 use logmesh_logql::{Predicate, StreamMatcher, parse, parse_selector};
 use logmesh_protocol::reading::Reading;
 use logmesh_protocol::record::{DETECTED_LEVEL, Labels, metadata_pairs, put_metadata};
@@ -28,8 +31,9 @@ use serde::{Deserialize, Serialize};
 use self::cells::{Text, redact_copy};
 use self::condition::Condition;
 use self::password::{FORMER_PASSWORD, PASSWORD, short_regexes};
-use self::pattern::Pattern;
 pub use self::pattern::Preset;
+use self::pattern::{Pattern, Place};
+use self::seams::Seam;
 
 /// A rule as an operator writes it. Its JSON is the value of a policy. Unknown fields are errors, because a node that
 /// ignores a condition would drop too much. Such a node ignores the whole rule, so a later field is left out unless it is set.
@@ -256,7 +260,7 @@ impl Rule {
     /// Tells whether the rule applies to a stream. If that depends on an unknown label, redacting too much is better than
     /// leaking or losing a record.
     fn applies_to(&self, labels: &Labels) -> bool {
-        let known = |name: &str| known_value(name, |name| labels.value(name));
+        let known = |name: &str| known_value(name, |name| labels.value(name)).filter(|_| !may_lack(labels, name));
         let decision = self.selector.as_ref().map_or(Some(true), |selector| selector.decide(known));
         decision.unwrap_or(self.definition.action == Action::Redact) && self.tested.iter().all(|it| known(it).is_some())
     }
@@ -266,16 +270,15 @@ impl Rule {
     }
 
     /// Redacts `text`, and returns whether it has changed. The text grows by at most `spare_bytes`, which are reduced
-    /// accordingly. If they do not suffice, the replacement is `*`, which is never longer than a match. `name` is
-    /// the name of the field whose value is `text`. Matches inside the texts `kept` stay.
-    fn redact(&self, name: Option<&str>, text: &mut Cow<'_, str>, spare_bytes: &mut usize, kept: &[String]) -> bool {
+    /// accordingly. If they do not suffice, the replacement is `*`, which is never longer than a match.
+    fn redact(&self, place: Place<'_>, text: &mut Cow<'_, str>, spare_bytes: &mut usize) -> bool {
         let Some(pattern) = &self.pattern else { return false };
         // Presets do not depend on names, so they need no second search.
-        let name = name.filter(|_| self.definition.preset.is_none());
-        let Some(mut redacted) = pattern.replace(name, text, self.replacement(), kept) else { return false };
+        let place = Place { name: place.name.filter(|_| self.definition.preset.is_none()), ..place };
+        let Some(mut redacted) = pattern.replace(place, text, self.replacement()) else { return false };
         let bytes_max = text.len() + *spare_bytes;
         if redacted.len() > bytes_max {
-            redacted = pattern.replace(name, text, "*", kept).expect("the pattern has just matched");
+            redacted = pattern.replace(place, text, "*").expect("the pattern has just matched");
         }
         *spare_bytes = bytes_max - redacted.len();
         *text = Cow::Owned(redacted);
@@ -290,6 +293,10 @@ pub struct Filter<'a> {
     /// The compiled filter of each rule that has needed it.
     predicates: Vec<Option<Predicate>>,
     limits: &'a Limits,
+    /// Number of records so far.
+    records: u64,
+    /// The neighbours of the pieces of lines, by the number of their record.
+    seams: HashMap<u64, Seam>,
 }
 
 /// The effect of a rule on some records.
@@ -315,6 +322,8 @@ pub struct StreamRules {
     stamped: Option<Labels>,
     /// The replacements that a forwarder may have put into the records.
     replacements: Vec<String>,
+    /// Whether a forwarder has seen the records as they were sent, and has applied all rules but the secret ones.
+    is_forwarded: bool,
     /// Each index comes with whether the rule has changed the labels.
     redactions: Vec<(usize, bool)>,
 }
@@ -337,7 +346,12 @@ impl<'a> Filter<'a> {
             .map(|rule| Applied { rule: rule.clone(), records: 0, has_matched: false, oldest: Timestamp::MAX })
             .collect();
         let predicates = rules.iter().map(|_| None).collect();
-        (!rules.is_empty()).then_some(Self { rules, predicates, limits })
+        (!rules.is_empty()).then_some(Self { rules, predicates, limits, records: 0, seams: HashMap::new() })
+    }
+
+    /// Tells the filter which of the next records are pieces of lines.
+    pub(crate) fn set_seams(&mut self, seams: HashMap<u64, Seam>) {
+        (self.records, self.seams) = (0, seams);
     }
 
     /// Returns whether any of the rules redacts.
@@ -347,15 +361,22 @@ impl<'a> Filter<'a> {
 
     /// Returns the redacted labels of a stream, and the rules for its records.
     pub fn stream(&self, labels: &Labels) -> (Labels, StreamRules) {
-        let mut pairs: Vec<_> = labels.iter().map(|(name, value)| (name, Cow::from(value))).collect();
-        let mut rules = StreamRules { replacements: self.replacements(labels), ..StreamRules::default() };
+        self.stream_as_sent(labels, labels)
+    }
+
+    /// Like [`Filter::stream`], for the records of the stream `stored` that were sent with `labels`.
+    pub(crate) fn stream_as_sent(&self, stored: &Labels, labels: &Labels) -> (Labels, StreamRules) {
+        let mut pairs: Vec<_> = stored.iter().map(|(name, value)| (name, Cow::from(value))).collect();
+        let (replacements, is_forwarded) = (self.replacements(labels), labels.value(ID_LABEL).is_some());
+        let mut rules = StreamRules { replacements, is_forwarded, ..StreamRules::default() };
         for (at, Applied { rule, .. }) in self.rules.iter().enumerate().filter(|(_, it)| it.rule.applies_to(labels)) {
             let redact = |changed, (name, value): &mut (&str, Cow<'_, str>)| {
                 let mut spare_bytes = self.limits.label_value_bytes_max.saturating_sub(value.len());
                 // The id of a forwarder is random, so a rule for numbers would change it by chance.
                 let is_id =
                     *name == ID_LABEL && value.len() == 16 && value.bytes().all(|byte| byte.is_ascii_hexdigit());
-                (!is_id && rule.redact(Some(name), value, &mut spare_bytes, &rules.replacements)) || changed
+                let place = Place { name: Some(name), kept: &rules.replacements, ..Place::default() };
+                (!is_id && *name != MOVED_LABELS && rule.redact(place, value, &mut spare_bytes)) || changed
             };
             match rule.definition.action {
                 Action::Drop | Action::Sample if rules.is_selector_in_doubt(rule, labels) => {}
@@ -373,6 +394,7 @@ impl<'a> Filter<'a> {
 
     /// Returns the content to store, or `None` if a rule drops the record.
     pub fn record<'r>(&mut self, rules: &StreamRules, mut content: Content<'r>) -> Option<Content<'r>> {
+        self.records += 1;
         // No rule may see the rate that a forwarder has added.
         let reads_metadata = rules.labels.is_some() || !rules.redactions.is_empty();
         let mut one_in = if reads_metadata { sample::take_rate(&mut content.metadata) } else { None };
@@ -416,15 +438,29 @@ impl<'a> Filter<'a> {
     ) -> Content<'r> {
         let (sent_pairs, sent_line) = (metadata_pairs(&metadata), line.clone());
         let mut pairs: Vec<_> = sent_pairs.iter().map(|(name, value)| (*name, Cow::from(*value))).collect();
-        let mut line_spare_bytes = self.limits.line_bytes_max.saturating_sub(line.len());
-        let mut metadata_spare_bytes = self.limits.metadata_bytes_max.saturating_sub(metadata.len());
+        // A text beyond its limit is cut afterwards.
+        let spare = |bytes_max: usize, bytes: usize| bytes_max.checked_sub(bytes).unwrap_or(bytes_max);
+        let mut line_spare_bytes = spare(self.limits.line_bytes_max, line.len());
+        let (seam, mut is_cut) = (self.seams.remove(&self.records), sent_pairs.contains(&TRUNCATED));
+        let mut metadata_spare_bytes = match is_cut && self.limits.keeps_whole {
+            true => spare(self.limits.metadata_bytes_max, metadata.len()),
+            false => self.limits.metadata_bytes_max.saturating_sub(metadata.len()),
+        };
         for &(at, mut changed) in &rules.redactions {
             let Applied { rule, records, .. } = &mut self.rules[at];
-            changed |= rule.redact(None, &mut line, &mut line_spare_bytes, &rules.replacements);
+            let is_first_pass = !rules.is_forwarded || is_secret(&rule.name);
+            let is_cut = is_first_pass && std::mem::take(&mut is_cut);
+            let place = Place { is_cut, kept: &rules.replacements, ..Place::default() };
+            changed |= rule.redact(
+                Place { seam: seam.as_ref().filter(|_| is_first_pass), ..place },
+                &mut line,
+                &mut line_spare_bytes,
+            );
             pairs.iter_mut().for_each(|(name, value)| {
-                changed |= rule.redact(Some(name), value, &mut metadata_spare_bytes, &rules.replacements)
+                changed |= rule.redact(Place { name: Some(name), ..place }, value, &mut metadata_spare_bytes)
             });
-            for ((name, text), (_, sent)) in pairs.iter_mut().zip(&sent_pairs).take_while(|_| changed) {
+            let cells_max = if changed { COMPARED_BYTES_MAX / sent_line.len().max(1) } else { 0 };
+            for ((name, text), (_, sent)) in pairs.iter_mut().zip(&sent_pairs).take(cells_max) {
                 if *name != DETECTED_LEVEL {
                     let line = Text { sent: &sent_line, text: &mut line, spare_bytes: &mut line_spare_bytes };
                     redact_copy(line, Text { sent, text, spare_bytes: &mut metadata_spare_bytes }, rule.replacement());
@@ -466,6 +502,8 @@ pub(crate) const COPY_SUFFIX: &str = ".default";
 const REPLACEMENT: &str = "[redacted]";
 /// Maximum bytes of a name or a replacement.
 const TEXT_BYTES_MAX: usize = 64;
+/// Maximum bytes in which a rule looks for the copies of a record's cells: its line, once for each field.
+const COMPARED_BYTES_MAX: usize = 1 << 31;
 const ONLY_LABELS: &str = "it has only labels of streams, and the words or the filter of a rule test lines";
 
 #[cfg(test)]

@@ -53,7 +53,8 @@ pub(super) async fn otlp_logs(State(app): State<SharedApp>, request: Request) ->
     let decode = if is_json { otlp::decode_json } else { otlp::decode_protobuf };
     let received = push.store(move |arrival, body| decode(body, arrival.limits, arrival.now)).await?;
     let kind = if is_json { "application/json" } else { "application/x-protobuf" };
-    Ok(received.answer_partial(([(CONTENT_TYPE, kind)], otlp::response(&received.accepted, is_json)).into_response()))
+    let response = otlp::response(&received.accepted, &received.changes(), is_json);
+    Ok(received.answer_partial(([(CONTENT_TYPE, kind)], response).into_response()))
 }
 
 /// `POST /logmesh/v1/lines`
@@ -75,7 +76,8 @@ pub(super) async fn gelf_messages(State(app): State<SharedApp>, request: Request
     let mut push = Push::read(&app, request, "gelf+http").await?;
     // Some libraries send `Content-Encoding: gzip,deflate` for either of the two.
     push.encoding = gelf::compression(&push.body).map(str::to_owned).or(push.encoding);
-    Ok(push.store(gelf::decode_body).await?.answer(StatusCode::ACCEPTED))
+    let received = push.store(gelf::decode_body).await?;
+    Ok(received.answer((StatusCode::ACCEPTED, received.changes().join("\n"))))
 }
 
 /// `POST /cloudevents`
@@ -89,6 +91,7 @@ pub(super) async fn cloud_events(State(app): State<SharedApp>, request: Request)
         }
     }
     let received = push.store(move |arrival, body| cloudevents::decode(arrival, &content_type, &attributes, body));
+    // Brokers take a body for a reply event, so only the headers tell of changes.
     Ok(received.await?.answer(StatusCode::OK))
 }
 
@@ -192,6 +195,12 @@ struct Received {
 }
 
 impl Received {
+    /// Returns the sentences about records that were not stored as they were sent.
+    fn changes(&self) -> Vec<String> {
+        let adapted = &self.accepted.adapted;
+        self.warnings.iter().cloned().chain((adapted.count > 0).then(|| adapted.to_string())).collect()
+    }
+
     /// Adds the headers that say what was stored.
     fn with_headers(&self, mut response: Response) -> Response {
         let rejected = &self.accepted.rejected;
@@ -207,9 +216,7 @@ impl Received {
         let counts = HeaderValue::try_from(counts.to_string()).expect("keys and numbers are ASCII");
         response.headers_mut().insert(RECORDS, counts);
         response.headers_mut().insert(COPIES, HeaderValue::from(u16::from(self.copies)));
-        let adapted = (self.accepted.adapted.count > 0)
-            .then(|| self.accepted.adapted.to_string().replace(|c: char| !c.is_ascii(), "?"));
-        for warning in self.warnings.iter().chain(&adapted).filter_map(|warning| HeaderValue::from_str(warning).ok()) {
+        for warning in self.changes().iter().filter_map(|sentence| header_value(sentence)) {
             response.headers_mut().append(WARNING, warning);
         }
         response
@@ -266,6 +273,11 @@ impl Received {
 /// Returns the value of a header. A value that is not ASCII becomes `?`.
 fn header(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
     headers.get(name).map(|value| value.to_str().unwrap_or("?"))
+}
+
+/// Returns a sentence with `?` for each character that a header cannot have.
+fn header_value(sentence: &str) -> Option<HeaderValue> {
+    HeaderValue::try_from(sentence.replace(|c: char| !matches!(c, ' '..='~'), "?")).ok()
 }
 
 impl From<BodyError> for Refused {

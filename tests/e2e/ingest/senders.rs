@@ -1,6 +1,7 @@
 //! Real senders for each protocol, against healthy nodes and against nodes that are killed. The tests print the table
 //! in `deploy/manual/evidence/delivery.md`.
 
+mod acknowledged;
 mod pieces;
 mod programs;
 mod refusals;

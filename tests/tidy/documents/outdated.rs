@@ -200,6 +200,7 @@ const FOREIGN: &[&str] = &[
     "node.id",
     "node.copied",
     "node.key",
+    "logmesh_moved",
     "logmesh_overflow",
     "shared_key",
     // Parts of log lines in examples.

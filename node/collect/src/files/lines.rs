@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_base::time::Timestamp;
+use logmesh_ingest::JOINED_BYTES_MAX;
 use logmesh_ingest::table::{Columns, Part, Table};
 use logmesh_ingest::text::{Line, Splitter, decode_line, unfinished_bytes};
 
@@ -38,6 +39,8 @@ struct Stream {
     stored: u64,
     /// The fragments of a line so far.
     partial: Option<Text>,
+    /// Whether the last line was finished without its end, so that the next one is its rest.
+    is_within_line: bool,
     /// The lines of a record so far.
     record: Joiner<Text>,
     multiline: Option<Multiline>,
@@ -149,6 +152,8 @@ impl Lines {
             let is_near_end = bytes.len().saturating_sub((self.offset - first) as usize) <= DATED_TAIL_BYTES_MAX;
             last.extend((is_near_end && job.format == Format::Plain && !line.is_blank()).then_some(line));
         }
+        let is_unended = is_final && !matches!(bytes.last(), None | Some(b'\n' | b'\r' | 0));
+        self.streams[0].is_within_line |= is_unended && job.format == Format::Plain && !splitter.is_export();
         (self.splitter, self.closing_bytes) = (splitter, 0);
         self.recalled = self.recalled.filter(|_| self.offset == first);
         let lasting = self.lasting(bytes).len();
@@ -163,7 +168,9 @@ impl Lines {
     pub(super) fn expire(&mut self, job: &Job, now: Timestamp, is_final: bool) {
         let is_due = |text: &Text, timeout| is_final || between(text.extended_at, now) >= timeout;
         for stream in &mut self.streams {
-            if let Some(line) = stream.partial.take_if(|line| is_due(line, LINE_TIMEOUT)) {
+            if let Some(mut line) = stream.partial.take_if(|line| is_due(line, LINE_TIMEOUT)) {
+                stream.is_within_line = line.columns.is_none();
+                line.is_cut |= stream.is_within_line;
                 stream.join(job, line, &mut self.finished);
             }
             if stream.record.parts().next_back().is_some_and(|last| is_due(last, job.multiline_timeout)) {
@@ -194,14 +201,15 @@ impl Lines {
     fn add_line(&mut self, job: &Job, now: Timestamp, line: &Line<'_>) {
         let offset = self.offset;
         self.offset += line.length as u64;
-        let is_cut = std::mem::replace(&mut self.is_within_line, line.is_unfinished) || line.is_unfinished;
+        let is_within_line = std::mem::replace(&mut self.is_within_line, line.is_unfinished);
         let (is_rest, columns) = match self.table.add(&line.text) {
             Part::Text => (false, None),
             Part::Row(columns) => (false, Some(columns)),
             Part::Rest => (true, None),
         };
         // A blank line of a plain file counts only within a stack trace or a cell. A container's empty line has a prefix.
-        if line.is_blank() && !is_rest && (job.multiline.is_none() || job.format != Format::Plain) {
+        if line.is_blank() && !is_rest && !is_within_line && (job.multiline.is_none() || job.format != Format::Plain) {
+            self.streams[0].is_within_line = false;
             return;
         }
         let fragment = containers::decode(job.format, &line.text);
@@ -212,19 +220,20 @@ impl Lines {
         // After a gap, a file between the two may be missing.
         let is_distant =
             |text: &Text| text.time.zip(fragment.time).is_none_or(|(one, other)| between(one, other) > GAP_MAX);
-        let has_ended =
-            |text: &mut Text| (text.columns.is_some() && !is_rest) || (text.offset.is_none() && is_distant(text));
+        let has_ended = |text: &mut Text| {
+            (text.columns.is_some() && !is_rest && !is_within_line) || (text.offset.is_none() && is_distant(text))
+        };
         if let Some(text) = stream.partial.take_if(has_ended) {
             stream.join(job, text, &mut self.finished);
         }
-        if let Some(row) = stream.partial.as_mut().filter(|_| is_rest) {
+        if let Some(row) = stream.partial.as_mut().filter(|_| is_rest && !is_within_line) {
             row.text.push('\n');
         }
         let mut text = stream.partial.take().unwrap_or(Text {
             text: String::new(),
             stream: fragment.stream,
             time: fragment.time,
-            is_cut,
+            is_cut: std::mem::take(&mut stream.is_within_line),
             offset: Some(offset),
             columns,
             is_misencoded: false,
@@ -233,11 +242,12 @@ impl Lines {
         });
         text.add_fragment(now, line, &fragment);
         // The next fragment may complete the last character.
-        let bytes_max = RECORD_BYTES_MAX * if unfinished_bytes(&text.bytes) > 0 { 2 } else { 1 };
-        if (fragment.is_partial || (self.table.is_open() && text.columns.is_some())) && text.text.len() < bytes_max {
+        let bytes_max = JOINED_BYTES_MAX + if unfinished_bytes(&text.bytes) > 0 { RECORD_BYTES_MAX } else { 0 };
+        let is_partial = fragment.is_partial || line.is_unfinished;
+        if (is_partial || (self.table.is_open() && text.columns.is_some())) && text.text.len() < bytes_max {
             stream.partial = Some(text);
         } else {
-            text.is_cut |= fragment.is_partial;
+            (text.is_cut, stream.is_within_line) = (text.is_cut || is_partial, is_partial);
             stream.join(job, text, &mut self.finished);
         }
     }
@@ -300,7 +310,7 @@ impl Joinable for Text {
 
 /// Bytes that are read from one file before it is the turn of the next.
 pub(super) const READ_BYTES: usize = 256 << 10;
-/// The size at which an unfinished line is cut. The rest becomes the next record.
+/// Maximum bytes of a line that are read at a time.
 pub(super) const RECORD_BYTES_MAX: usize = 1 << 20;
 /// Maximum time between two fragments of a line that are in different files.
 const GAP_MAX: Duration = Duration::from_secs(1);

@@ -136,15 +136,27 @@ fn a_position_from_reading_utf16_as_utf8_is_kept() {
 }
 
 #[test]
+fn the_rest_of_a_line_that_has_waited_too_long_is_marked() {
+    let mut world = World::new();
+    for text in ["password=", "hunter2\nnext\nwhole", "\nlast\n"] {
+        world.append("a.log", text);
+        world.settle();
+    }
+    let found = Vec::from_iter(world.records.iter().map(|record| (record.line.as_str(), record.is_cut)));
+    assert_eq!(found, [("password=", false), ("hunter2", true), ("next", false), ("whole", false), ("last", false)]);
+}
+
+#[test]
 fn a_long_line_is_cut_and_marked_and_no_byte_is_dropped() {
-    let (mut world, line) = (World::new(), "€".repeat(500_000));
+    let (mut world, line) = (World::new(), "€".repeat(2_000_000));
     world.append("a.log", format!("{line}\n"));
     world.settle();
     assert!(world.lines().concat() == line && world.records.iter().all(|record| record.is_cut));
+    assert_eq!(world.records.len(), 2);
     let mut collected = Collected::default();
     world.records.into_iter().for_each(|record| collected.push(record));
     let accepted = collected.encode(&Limits::default(), world.now).unwrap();
-    assert_eq!((accepted.lines_bytes, accepted.rejected.count), (1_500_000, 0));
+    assert_eq!((accepted.lines_bytes, accepted.rejected.count), (6_000_000, 0));
 }
 
 #[test]

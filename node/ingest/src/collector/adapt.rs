@@ -4,15 +4,17 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use logmesh_base::record::Labels;
+use logmesh_base::record::{Labels, metadata_pairs};
 use logmesh_base::time::Timestamp;
 
 use super::{RecordCollector, RecordError, Stream, StreamAt};
+use crate::accepted::Accepted;
 use crate::body::{BodyError, shortened};
 use crate::cut::cut;
 use crate::labels::{self, LabelError, SERVICE_NAME, UNKNOWN_SERVICE, with_service_name};
 use crate::limits::Limits;
-use crate::metadata::{Field, Metadata, TRUNCATED, make_distinct, sanitised};
+use crate::metadata::{Field, Metadata, ORIGINAL_TIMESTAMP, TRUNCATED, make_distinct, sanitised};
+use crate::moved;
 use crate::wire::text;
 
 /// Selects the records outside the time limits that get the time of their arrival. The others are rejected.
@@ -37,7 +39,8 @@ pub(super) struct Moved {
 impl<'a> RecordCollector<'a> {
     /// Sets which records get the time of their arrival.
     pub(crate) fn restamping(self, restamp: Restamp) -> Self {
-        Self { restamp, ..self }
+        let accepted = Accepted { restamps: restamp == Restamp::Always, ..self.accepted };
+        Self { restamp, accepted, ..self }
     }
 
     /// Returns the index of a stream like [`RecordCollector::stream`], but adapts invalid labels. If `read` fails, the
@@ -66,9 +69,14 @@ impl<'a> RecordCollector<'a> {
         let at = self.stream(spelling.clone(), || {
             Ok(finish(read().and_then(|pairs| labels::check(pairs, limits)).unwrap_or_else(|error| {
                 let mut metadata = Metadata::new(limits);
-                let pairs = read().inspect_err(|_| metadata.put("labels", &text(&spelling))).unwrap_or_default();
-                let labels = fit_labels(&pairs, limits, &mut metadata);
-                moved = Some(Moved { metadata: metadata.fitted(), error });
+                let pairs = read().inspect_err(|_| metadata.put("labels", &text(&spelling)));
+                let labels = fit_labels(pairs.as_deref().unwrap_or_default(), limits, &mut metadata);
+                let metadata = metadata.fitted();
+                let labels = match pairs.is_ok() && metadata.excess().is_none() {
+                    true => moved::mark(&labels, metadata_pairs(metadata.bytes()).into_iter().map(|(name, _)| name)),
+                    false => moved::mark(&labels, [moved::ANY]),
+                };
+                moved = Some(Moved { metadata, error });
                 labels
             })))
         });
@@ -107,7 +115,7 @@ impl<'a> RecordCollector<'a> {
         }
         let mut metadata = metadata.clone();
         if let Some(moved) = self.moved.get(&stream) {
-            metadata.put_shared(&moved.metadata, |_| "label_");
+            metadata.put_shared(&moved.metadata, |_| moved::PREFIX);
         }
         metadata = metadata.fitted();
         let max = self.limits.line_bytes_max;
@@ -118,7 +126,7 @@ impl<'a> RecordCollector<'a> {
         }
         if untimely.is_some() {
             let sent = jiff::Timestamp::from_nanosecond(timestamp.into()).unwrap_or_default();
-            metadata = metadata.marked(("original_timestamp", &sent.to_string()));
+            metadata = metadata.marked((ORIGINAL_TIMESTAMP, &sent.to_string()));
             timestamp = self.time_of_arrival();
         }
         if self.may_clash(stream, &metadata)
@@ -127,7 +135,7 @@ impl<'a> RecordCollector<'a> {
             metadata = metadata.beside(&Labels::from_bytes(labels).unwrap_or_default());
         }
         let stored_before = self.accepted.record_count;
-        self.write(stream, timestamp, &metadata, &cut(line, max))?;
+        self.write(stream, timestamp, &metadata, &cut(line, if self.limits.keeps_whole { usize::MAX } else { max }))?;
         if self.accepted.record_count > stored_before {
             self.count_adapted(stream, &errors, untimely.as_ref());
         }
@@ -136,7 +144,12 @@ impl<'a> RecordCollector<'a> {
 
     /// Returns the current time plus one nanosecond for each earlier record, which keeps their order.
     pub(crate) fn time_of_arrival(&self) -> i64 {
-        self.now.as_nanos().saturating_add_unsigned(self.accepted.record_count)
+        self.first_arrival.unwrap_or(self.now.as_nanos().saturating_add_unsigned(self.accepted.record_count))
+    }
+
+    /// Sets the time at which the next record has first arrived, or `None` if that is now.
+    pub(crate) fn set_first_arrival(&mut self, nanos: Option<i64>) {
+        self.first_arrival = nanos;
     }
 
     fn restamps(&self, timestamp: i64) -> bool {

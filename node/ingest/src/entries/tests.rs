@@ -16,7 +16,7 @@ const SYSLOG: Decoder =
 const GELF: Decoder = |arrival, input| gelf::decode(arrival, [input]);
 const BULK: Decoder = |arrival, input| Ok(elasticsearch::decode(arrival, input, "default")?.0);
 const FORWARD: Decoder = |arrival, input| forward(arrival, input, 1 << 20);
-const DOCUMENT: Decoder = |arrival, input| elasticsearch::decode_document(arrival, input, "");
+const DOCUMENT: Decoder = |arrival, input| elasticsearch::decode_document(arrival, input, "", "");
 const LOKI: Decoder = |arrival, input| crate::loki_push::decode_json(input, arrival.limits, NOW);
 const EVENTS: Decoder = |arrival, input| cloudevents::decode(arrival, "application/cloudevents-batch+json", &[], input);
 const LINES: Decoder = |arrival, input| crate::lines::decode(input, &[("a".into(), "b".into())], arrival.limits, NOW);
@@ -187,7 +187,7 @@ fn a_compressed_forward_message_keeps_equal_events_apart_and_is_acknowledged() {
     let packed = gzip(&b"\x92\xce\x65\x53\xf1\0\x81\xa3log\xa1m".repeat(2));
     let options = b"\x82\xaacompressed\xa4gzip\xa5chunk\xa2id";
     let frame = [&b"\x93\xa1t\xc4"[..], &[packed.len() as u8], &packed, options].concat();
-    check(FORWARD, &frame, &["{job=fluent, tag=t} 0 | m", "{job=fluent, tag=t} 1 | m"]);
+    check(FORWARD, &frame, &["{job=fluent, tag=t} 0 fluent_chunk=id | m", "{job=fluent, tag=t} 1 fluent_chunk=id | m"]);
     let message = forward::Message::parse(&frame.clone().into()).unwrap();
     assert_eq!((message.unpacked_bytes(99), message.unpacked_bytes(25)), (26, 25));
     assert_eq!(message.acknowledgement().unwrap(), b"\x81\xa3ack\xa2id");
@@ -199,8 +199,8 @@ fn a_compressed_forward_message_keeps_equal_events_apart_and_is_acknowledged() {
 fn each_bulk_action_gets_its_own_status() {
     let body = r#"{"delete":{}} {"create":{}} {} {"update":{}} {} {"index":{}} {"time":"2001-01-01T00:00:00Z"} {"index":{}} {"#;
     let body = body.replace(' ', "\n");
-    let (accepted, response) = with_arrival(|arrival| elasticsearch::decode(arrival, body.as_bytes(), "")).unwrap();
-    let response: serde_json::Value = serde_json::from_str(&response).unwrap();
+    let (accepted, items) = with_arrival(|arrival| elasticsearch::decode(arrival, body.as_bytes(), "")).unwrap();
+    let response: serde_json::Value = serde_json::from_str(&items.response(&accepted)).unwrap();
     let expected = [("delete", 400), ("create", 201), ("update", 400), ("index", 400), ("index", 400)];
     for (at, (verb, status)) in expected.into_iter().enumerate() {
         assert_eq!(response["items"][at][verb]["status"], status, "{response}");

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use rmp::encode::{write_bin, write_bool, write_map_len};
 
+use super::Progress;
 use crate::msgpack::{Reader, Token};
 
 /// The unfinished lines of one connection, and the acknowledgements that wait for them.
@@ -18,6 +19,8 @@ pub struct Pieces {
     message: u64,
     /// Whether the sender waits for each acknowledgement before it sends the next piece, so that holding one is useless.
     sender_waits: bool,
+    /// The state within the current message.
+    pub(super) progress: Progress,
 }
 
 /// An event that contains a piece of a line.

@@ -238,9 +238,13 @@ fn labels_beyond_the_limits_become_metadata_in_any_order() {
             .collect()
     };
     for (sent, labels, metadata) in [
-        ("z=1 b=2 job=3 y=", r#"{b="2", job="3"}"#, "k=v z=1"),
-        ("a=1 b=2 k=3", r#"{a="1", b="2"}"#, "k=v label_k=3"),
-        ("a=1 url=12345 much_too_long=2", r#"{a="1"}"#, "k=v much_too_long=2 url=12345"),
+        ("z=1 b=2 job=3 y=", r#"{b="2", job="3", logmesh_moved="z"}"#, "k=v z=1"),
+        ("a=1 b=2 k=3", r#"{a="1", b="2", logmesh_moved="k"}"#, "k=v label_k=3"),
+        (
+            "a=1 url=12345 much_too_long=2",
+            r#"{a="1", logmesh_moved="much_too_long,url"}"#,
+            "k=v much_too_long=2 url=12345",
+        ),
         ("k8s.io/a=1 9=2", r#"{k8s_io_a="1", key_9="2"}"#, "k=v"),
         ("a=2 a=1", r#"{a="1", repeat2_a="2"}"#, "k=v"),
         ("a=", r#"{service_name="unknown_service"}"#, "k=v"),
@@ -407,7 +411,7 @@ fn the_old_json_format_is_accepted() {
         ("{a=\"b\"}", 0, "y"),
         ("{c=\"d\"}", 7, "early"),
         ("{e=\"f\"}", 7, ""),
-        ("{service_name=\"unknown_service\"}", 7, "z"),
+        ("{logmesh_moved=\"*\", service_name=\"unknown_service\"}", 7, "z"),
     ];
     assert_eq!(read, wanted.map(|(labels, since, line)| (labels.to_owned(), since, line.to_owned())));
     assert_eq!(accepted.rejected.count, 2);

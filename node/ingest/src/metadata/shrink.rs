@@ -15,7 +15,7 @@ pub(super) fn shrink(fields: &mut Vec<Field<'_>>, entries_max: usize, bytes_max:
 }
 
 /// Keeps the first fields whose names take at most half of the bytes. The others become the lines `name=value` of one
-/// field. Rules that redact see each field in this form, too.
+/// field.
 fn join_surplus(fields: &mut Vec<Field<'_>>, entries_max: usize, bytes_max: usize) {
     let kept_max = if fields.len() <= entries_max { entries_max } else { entries_max.saturating_sub(1) };
     let (mut kept, mut names_bytes, mut surplus) = (0, 0, Vec::new());

@@ -13,6 +13,7 @@ use crate::collector::{RecordCollector, RecordError, Restamp, StreamAt};
 use crate::labels::{SERVICE_NAME, UNKNOWN_SERVICE, with_service_name};
 use crate::limits::Limits;
 use crate::metadata::{Metadata, sanitised};
+use crate::moved;
 use crate::order::Order;
 
 /// Converts the records of one request.
@@ -42,7 +43,10 @@ impl<'a> Mapping<'a> {
             now: now.as_nanos(),
             order: Order::default(),
             metadata: Metadata::new(limits),
-            text_bytes_max: limits.line_bytes_max.max(limits.metadata_bytes_max),
+            text_bytes_max: match limits.keeps_whole {
+                true => WHOLE_TEXT_BYTES_MAX,
+                false => limits.line_bytes_max.max(limits.metadata_bytes_max),
+            },
             copied_bytes: 0,
         }
     }
@@ -56,14 +60,18 @@ impl<'a> Mapping<'a> {
         error: Option<RecordError>,
     ) -> Origin {
         let mut shared = Metadata::new(self.collector.limits());
-        let labels = labels_of(attributes, self.collector.limits());
+        let (labels, mut moved) = (labels_of(attributes, self.collector.limits()), Vec::new());
         for (key, value) in attributes {
             let name = sanitised(key);
             if is_label(key) && labels.value(&name) == Some(&*value.to_text(self.text_bytes_max)) {
                 continue;
             }
+            if is_label(key) && labels.value(&name).is_none() && !value.to_text(self.text_bytes_max).is_empty() {
+                moved.push(name);
+            }
             value.put_metadata(key, &mut shared, self.text_bytes_max);
         }
+        let labels = if moved.is_empty() { labels } else { moved::mark(&labels, moved.iter().map(String::as_str)) };
         error.into_iter().for_each(|error| shared.note_excess(error));
         let shared = shared.fitted();
         Origin { stream: self.collector.stream(spelling, || Ok(labels)), resource_entries: shared.len(), shared }
@@ -183,6 +191,8 @@ fn is_label(key: &str) -> bool {
     LABEL_ATTRIBUTES.contains(&key)
 }
 
+/// Half of the size beyond which lists and maps are cut even before the rules, because escapes can multiply it.
+const WHOLE_TEXT_BYTES_MAX: usize = 8 << 20;
 /// The resource attributes that become labels: Loki's defaults (`default_resource_attributes_as_index_labels`). The
 /// most useful ones come first, because the list is longer than the default `label_names_max`.
 const LABEL_ATTRIBUTES: [&str; 18] = [

@@ -156,7 +156,10 @@ fn attributes_that_do_not_fit_into_labels_become_metadata() {
         entry("service.name", text("")),
     ];
     let rows = rows(&decode(&request(resource, vec![record("x")]), &limits));
-    assert_eq!(rows[0].0, r#"{service_name="unknown_service", service_namespace="shop"}"#);
+    assert_eq!(
+        rows[0].0,
+        r#"{logmesh_moved="cloud_region,k8s_pod_name", service_name="unknown_service", service_namespace="shop"}"#
+    );
     let wanted = [("k8s_pod_name", "pod"), ("cloud_region", "far away"), ("service_name", "")];
     assert_eq!(rows[0].2[..3], owned(&wanted));
 }
@@ -230,16 +233,16 @@ fn records_are_adapted_and_rejected_ones_reported_in_the_response() {
     }
     let partial = ExportLogsPartialSuccess { rejected_log_records: 1, error_message: accepted.rejected.to_string() };
     let wanted = ExportLogsServiceResponse { partial_success: Some(partial) };
-    assert_eq!(ExportLogsServiceResponse::decode(&response(&accepted, false)[..]), Ok(wanted));
-    let json: serde_json::Value = serde_json::from_slice(&response(&accepted, true)).unwrap();
+    assert_eq!(ExportLogsServiceResponse::decode(&response(&accepted, &[], false)[..]), Ok(wanted));
+    let json: serde_json::Value = serde_json::from_slice(&response(&accepted, &[], true)).unwrap();
     assert_eq!(json["partialSuccess"]["rejectedLogRecords"], "1");
     assert_eq!(json["partialSuccess"]["errorMessage"], accepted.rejected.to_string());
 }
 
 #[test]
 fn a_response_without_rejections_is_empty() {
-    assert_eq!(response(&Accepted::default(), true), b"{}");
-    let read = ExportLogsServiceResponse::decode(&response(&Accepted::default(), false)[..]).unwrap();
+    assert_eq!(response(&Accepted::default(), &[], true), b"{}");
+    let read = ExportLogsServiceResponse::decode(&response(&Accepted::default(), &[], false)[..]).unwrap();
     assert_eq!(read, ExportLogsServiceResponse::default());
 }
 
@@ -369,7 +372,7 @@ proptest! {
         let limits = Limits::default();
         for accepted in [decode_json(&json, &limits, NOW), decode_protobuf(&protobuf, &limits, NOW)].iter().flatten() {
             rows(accepted);
-            response(accepted, true);
+            response(accepted, &[], true);
         }
     }
 

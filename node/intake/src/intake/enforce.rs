@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use logmesh_api::rules::Drops;
-use logmesh_ingest::{Accepted, Limits, Rejected};
+use logmesh_ingest::{Accepted, Limits, Rejected, moved};
 use logmesh_protocol::record::{Labels, metadata_pairs, put_metadata};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::limits::{Limit, Moved, Tenant};
@@ -17,10 +17,11 @@ use tracing::error;
 use super::IntakeError;
 use super::drops::RecentDrops;
 use super::rewrite::{Edit, arrivals, rewrite};
+use crate::rules::seams::Ends;
 use crate::rules::{Applied, COPY_SUFFIX, Content, Definition, Filter, PREFIX, Rule, StreamRules};
 
 /// The compiled rules of all tenants.
-pub(super) struct Rules(Mutex<Compiled>);
+pub(super) struct Rules(Mutex<Compiled>, Ends);
 
 struct Compiled {
     policies: Vec<watch::Receiver<Arc<PolicyTable>>>,
@@ -39,9 +40,12 @@ pub(super) struct Effects {
     passed: u64,
     /// The cause and the number of records for each label that became metadata.
     moved: BTreeMap<String, (Limit, u64)>,
+    /// The ends of the lines that may continue in the next delivery.
+    ends: Vec<(u64, String)>,
 }
 
-/// Applies the rules first, so that dropped records count for no limit and no message contains redacted labels.
+/// Applies the rules first, so that dropped records count for no limit and no message contains redacted labels. Cuts the
+/// records that the decoder has kept whole for the rules.
 pub(super) fn enforce(
     rules: &Rules,
     tenant: &Tenant,
@@ -50,10 +54,18 @@ pub(super) fn enforce(
 ) -> Result<Effects, IntakeError> {
     let mut effects = Effects::default();
     if let Some(mut filter) = Filter::new(&rules.current(), &tenant.name, limits) {
+        if filter.redacts() {
+            let seams;
+            (seams, effects.ends) = rules.1.seams(&tenant.name, accepted);
+            filter.set_seams(seams);
+        }
         rewrite(accepted, limits, &mut filter)?;
         effects.redacts = filter.redacts();
         effects.rules = filter.finish();
         effects.passed = accepted.record_count;
+    }
+    if limits.keeps_whole {
+        accepted.fit(limits);
     }
     let mut moves = Moves(HashMap::new());
     for (arrival, moved) in tenant.accept_streams(|| arrivals(accepted))? {
@@ -91,11 +103,6 @@ impl Effects {
         }
     }
 
-    /// Returns the names of the labels that became metadata.
-    pub(super) fn moved_labels(&self) -> Vec<String> {
-        self.moved.keys().cloned().collect()
-    }
-
     /// Returns the rules that drop or sample, and have matched.
     pub(super) fn matched(&self) -> impl Iterator<Item = &Rule> {
         self.rules.iter().filter(|applied| applied.has_matched).map(|applied| &*applied.rule)
@@ -127,7 +134,7 @@ impl Rules {
     /// Follows the rules in some tables of policies.
     pub(super) fn new(mut policies: Vec<watch::Receiver<Arc<PolicyTable>>>) -> Self {
         policies.iter_mut().for_each(watch::Receiver::mark_changed);
-        Self(Mutex::new(Compiled { policies, rules: Arc::default(), drops: RecentDrops::new() }))
+        Self(Mutex::new(Compiled { policies, rules: Arc::default(), drops: RecentDrops::new() }), Ends::default())
     }
 
     /// Returns the effects that a forwarder has reported. The records that have passed are counted when they arrive.
@@ -143,6 +150,16 @@ impl Rules {
             })
         };
         Effects { rules: self.current().iter().filter_map(applied).collect(), ..Effects::default() }
+    }
+
+    /// Returns whether any rule applies to a tenant.
+    pub(super) fn exist_for(&self, tenant: &str) -> bool {
+        self.current().iter().any(|rule| rule.definition.tenant.as_ref().is_none_or(|own| own == tenant))
+    }
+
+    /// Remembers the ends of the lines of a stored delivery.
+    pub(super) fn keep_ends(&self, effects: &mut Effects) {
+        self.1.keep(std::mem::take(&mut effects.ends));
     }
 
     /// Counts the records that rules have dropped from a stored delivery, and returns their number.
@@ -224,6 +241,10 @@ impl Edit for Filter<'_> {
         Filter::stream(self, &labels)
     }
 
+    fn stream_as_sent(&self, labels: Labels, sent: &Labels) -> (Labels, StreamRules) {
+        Filter::stream_as_sent(self, &labels, sent)
+    }
+
     fn record<'r>(&mut self, stream: &StreamRules, content: Content<'r>) -> Option<Content<'r>> {
         Filter::record(self, stream, content)
     }
@@ -236,7 +257,8 @@ impl Edit for Moves {
     type Stream = Vec<(String, String)>;
 
     fn stream(&self, labels: Labels) -> (Labels, Self::Stream) {
-        self.0.get(&labels).map_or((labels, Vec::new()), |moved| (moved.labels.clone(), moved.metadata.clone()))
+        let Some(Moved { labels, metadata, .. }) = self.0.get(&labels) else { return (labels, Vec::new()) };
+        (moved::mark(labels, metadata.iter().map(|(name, _)| name.as_str())), metadata.clone())
     }
 
     fn record<'r>(&mut self, moved: &Self::Stream, mut content: Content<'r>) -> Option<Content<'r>> {
@@ -244,7 +266,7 @@ impl Edit for Moves {
             let name = match metadata_pairs(&content.metadata).iter().find(|(other, _)| other == name) {
                 None => name,
                 Some((_, other)) if other == value => continue,
-                Some(_) => &format!("label_{name}"),
+                Some(_) => &format!("{}{name}", moved::PREFIX),
             };
             put_metadata(content.metadata.to_mut(), name, value);
         }

@@ -1,8 +1,9 @@
 //! Reads and changes decoded records. It works on chunks, so no protocol can bypass it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
+use logmesh_ingest::moved::{MOVED_LABELS, as_sent};
 use logmesh_ingest::{Accepted, BodyError, Limits};
 use logmesh_protocol::record::{Chunk, ChunkWriter, Labels};
 use logmesh_runtime::limits::Arrival;
@@ -17,6 +18,11 @@ pub(super) trait Edit {
     /// Returns the new labels of a stream.
     fn stream(&self, labels: Labels) -> (Labels, Self::Stream);
 
+    /// Like [`Edit::stream`], for the records of a stream that were `sent` with further labels.
+    fn stream_as_sent(&self, labels: Labels, _sent: &Labels) -> (Labels, Self::Stream) {
+        self.stream(labels)
+    }
+
     /// Returns the new content of a record, or `None` to drop it.
     fn record<'r>(&mut self, stream: &Self::Stream, content: Content<'r>) -> Option<Content<'r>>;
 }
@@ -26,7 +32,9 @@ pub(super) fn rewrite(accepted: &mut Accepted, limits: &Limits, edit: &mut impl 
     let mut output = Output { limits, chunks: Vec::new(), records: 0, lines_bytes: 0, chunks_bytes: 0 };
     for group in &mut accepted.groups {
         let records_before = output.records;
-        group.chunks.drain(..).try_for_each(|chunk| output.add(&chunk, edit))?;
+        let mut unnumbered = VecDeque::new();
+        let numbers = accepted.numbers.get_mut(&group.window).unwrap_or(&mut unnumbered);
+        group.chunks.drain(..).try_for_each(|chunk| output.add(&chunk, numbers, edit))?;
         (group.chunks, group.record_count) = (std::mem::take(&mut output.chunks), output.records - records_before);
     }
     accepted.groups.retain(|group| group.record_count > 0);
@@ -44,16 +52,27 @@ struct Output<'a> {
 }
 
 impl Output<'_> {
-    fn add(&mut self, bytes: &[u8], edit: &mut impl Edit) -> Result<(), BodyError> {
+    /// Moves the `numbers` of the records that stay from the front to the back.
+    fn add(&mut self, bytes: &[u8], numbers: &mut VecDeque<u64>, edit: &mut impl Edit) -> Result<(), BodyError> {
         let chunk = Chunk::decode(bytes).expect(VALID);
-        let streams = chunk.streams.iter().map(|labels| edit.stream(Labels::from_bytes(labels).expect(VALID)));
-        let streams: Vec<_> = streams.map(|(labels, stream)| (labels.to_bytes(), stream)).collect();
+        let stored = Vec::from_iter(chunk.streams.iter().map(|labels| Labels::from_bytes(labels).expect(VALID)));
+        let is_marked = Vec::from_iter(stored.iter().map(|labels| labels.value(MOVED_LABELS).is_some()));
+        let streams = stored.iter().map(|labels| edit.stream(labels.clone()));
+        let mut streams: Vec<_> = streams.map(|(labels, stream)| (labels.to_bytes(), stream, None)).collect();
         let mut writer = ChunkWriter::with_capacity(bytes.len());
         for record in chunk.records().map(|record| record.expect(VALID)) {
-            let (labels, stream) = &streams[record.stream as usize];
+            let (at, number) = (record.stream as usize, numbers.pop_front());
+            if let Some(sent) = is_marked[at].then(|| as_sent(&stored[at], record.metadata)).flatten()
+                && streams[at].2.as_ref() != Some(&sent)
+            {
+                let (labels, stream) = edit.stream_as_sent(stored[at].clone(), &sent);
+                streams[at] = (labels.to_bytes(), stream, Some(sent));
+            }
+            let (labels, stream, _) = &streams[at];
             let line = str::from_utf8(record.line).expect(VALID).into();
             let sent = Content { timestamp: record.timestamp, metadata: record.metadata.into(), line };
             let Some(Content { metadata, line, .. }) = edit.record(stream, sent) else { continue };
+            numbers.extend(number);
             if writer.bytes_len() + labels.len() + metadata.len() + line.len() > self.limits.chunk_bytes_max {
                 self.close(std::mem::take(&mut writer))?;
             }

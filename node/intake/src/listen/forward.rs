@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use logmesh_ingest::forward::{self, Bounds, Pieces};
+use bytes::BytesMut;
+use logmesh_ingest::forward::{self, Bounds, Parts, Pieces};
 use parking_lot::Mutex;
 
 use super::sink::Batch;
 use super::{Loss, Message, Sink};
-use crate::intake::run_blocking;
+use crate::intake::{IntakeError, run_blocking};
 
 /// The state between the messages of a connection: the long lines whose last piece has not arrived.
 pub(super) struct Session<'a> {
@@ -19,6 +20,18 @@ pub(super) struct Session<'a> {
     counted_bytes: usize,
 }
 
+/// The outcome of [`Session::store_parts`].
+pub(super) enum Streamed {
+    /// The message needs more input. `has_stored` says whether a part was stored.
+    Open {
+        parts: Box<Parts>,
+        has_stored: bool,
+    },
+    Stored,
+    /// The loss is counted, and the message is not acknowledged.
+    Failed,
+}
+
 impl<'a> Session<'a> {
     pub(super) fn new(sink: &'a Sink) -> Self {
         Self { sink, pieces: Pieces::default(), counted_bytes: 0 }
@@ -26,12 +39,55 @@ impl<'a> Session<'a> {
 
     /// Stores messages, and returns the acknowledgements of all messages that have become durable.
     pub(super) async fn store(&mut self, frames: Vec<Message>) -> Vec<u8> {
-        let (bytes_max, mut response) = (self.sink.settings.message_bytes_max, Vec::new());
+        let (bytes_max, mut response) = (self.whole_bytes_max(), Vec::new());
         let (groups, errors) = run_blocking(move || group(&frames, bytes_max)).await.unwrap_or_default();
         errors.iter().for_each(|error| self.sink.on_loss(Loss::Malformed, 1, error));
         for (messages, bytes) in groups {
-            response.extend(self.deliver(messages, bytes, self.pieces_bytes_max()).await);
+            match (bytes >= bytes_max).then(|| Parts::of(&messages[0], self.sink.settings.message_bytes_max)).flatten()
+            {
+                Some((parts, mut input)) => _ = self.store_parts(Box::new(parts), &mut input).await,
+                None => _ = self.deliver(messages, bytes, self.pieces_bytes_max()).await,
+            }
+            response.extend(self.take_acknowledgements());
         }
+        response
+    }
+
+    /// Consumes the header of the first message in `input`, if that message must be stored in parts.
+    pub(super) fn begin_parts(&self, input: &mut BytesMut) -> Option<Box<Parts>> {
+        Parts::begin(input, self.whole_bytes_max(), self.sink.settings.message_bytes_max).map(Box::new)
+    }
+
+    /// Stores the parts of a large message that `input` completes.
+    pub(super) async fn store_parts(&mut self, mut parts: Box<Parts>, input: &mut BytesMut) -> Streamed {
+        let mut has_stored = false;
+        while !parts.is_done() {
+            let mut bytes = std::mem::take(input);
+            let Ok(next) = run_blocking(move || (parts.next_part(&mut bytes), parts, bytes)).await else {
+                self.sink.on_loss(Loss::Malformed, 1, IntakeError::Bug);
+                return Streamed::Failed;
+            };
+            let part;
+            (part, parts, *input) = next;
+            let Ok(part) = part.inspect_err(|error| self.sink.on_loss(Loss::Malformed, 1, error)) else {
+                return Streamed::Failed;
+            };
+            let Some(part) = part else { return Streamed::Open { parts, has_stored } };
+            // The acknowledgement also covers the pieces in earlier parts, so none may wait.
+            let (bytes, pieces_bytes_max) =
+                (part.unpacked_bytes(0), if parts.is_done() { 0 } else { self.pieces_bytes_max() });
+            has_stored = self.deliver(vec![part], bytes, pieces_bytes_max).await;
+            if !has_stored {
+                return Streamed::Failed;
+            }
+        }
+        Streamed::Stored
+    }
+
+    /// Removes the acknowledgements of the messages that are durable.
+    pub(super) fn take_acknowledgements(&mut self) -> Vec<u8> {
+        let response = self.pieces.take_acknowledgements();
+        self.count(self.pieces.bytes());
         response
     }
 
@@ -42,15 +98,20 @@ impl<'a> Session<'a> {
 
     /// Stores the lines that have waited too long for their next piece, and returns acknowledgements.
     pub(super) async fn store_due(&mut self) -> Vec<u8> {
-        self.deliver(Vec::new(), 0, self.pieces_bytes_max()).await
+        self.deliver(Vec::new(), 0, self.pieces_bytes_max()).await;
+        self.take_acknowledgements()
     }
 
     /// Stores all unfinished lines, and returns acknowledgements.
     pub(super) async fn finish(&mut self) -> Vec<u8> {
-        if self.due().is_some() { self.deliver(Vec::new(), 0, 0).await } else { Vec::new() }
+        if self.due().is_some() {
+            self.deliver(Vec::new(), 0, 0).await;
+        }
+        self.take_acknowledgements()
     }
 
-    async fn deliver(&mut self, messages: Vec<forward::Message>, bytes: usize, pieces_bytes_max: usize) -> Vec<u8> {
+    /// Returns whether the messages are stored.
+    async fn deliver(&mut self, messages: Vec<forward::Message>, bytes: usize, pieces_bytes_max: usize) -> bool {
         let is_acknowledged =
             self.pieces.owes_acknowledgements() || messages.iter().any(forward::Message::is_acknowledged);
         let batch = Batch { count: messages.len().max(1), bytes, is_acknowledged };
@@ -65,15 +126,19 @@ impl<'a> Session<'a> {
             pieces.clone_from(&before);
             forward::decode(arrival, &messages, &mut pieces, bounds)
         });
-        if is_stored.await {
+        let is_stored = is_stored.await;
+        if is_stored {
             self.pieces = std::mem::take(&mut *after.lock());
         } else if !has_messages {
             // The sink has counted these lines as lost. Their messages are never acknowledged.
             self.pieces = Pieces::default();
         }
-        let response = self.pieces.take_acknowledgements();
         self.count(self.pieces.bytes());
-        response
+        is_stored
+    }
+
+    fn whole_bytes_max(&self) -> usize {
+        self.sink.settings.message_bytes_max.min(WHOLE_BYTES_MAX)
     }
 
     fn pieces_bytes_max(&self) -> usize {
@@ -111,6 +176,8 @@ fn group(frames: &[Message], bytes_max: usize) -> (Vec<(Vec<forward::Message>, u
     (groups, errors)
 }
 
+/// Maximum size of a list of events that is stored at once. A larger one is stored in parts. Fluent Bit sends about 2 MB.
+const WHOLE_BYTES_MAX: usize = 4 << 20;
 /// Maximum memory of the unfinished lines of an endpoint. Beyond it, pieces are stored without waiting for the next.
 const ENDPOINT_PIECES_BYTES_MAX: usize = 32 << 20;
 /// The same for one connection.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
+use logmesh_ingest::forward::Parts;
 use logmesh_ingest::framing::{FrameError, Framer, Framing};
 use logmesh_runtime::config::listen::Protocol;
 use logmesh_runtime::tls::{Acceptor, Handshake};
@@ -16,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{Loss, Message, Session, Sink};
+use super::{Loss, Message, Session, Sink, Streamed};
 
 /// Accepts connections until the node stops.
 pub(super) async fn serve(listener: &Arc<Listener>, socket: &TcpListener) {
@@ -164,24 +165,57 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Connection<'a, S> {
 
     /// Stores complete messages from the buffer and acknowledges them. Returns whether there were any.
     async fn store_batch(&mut self, has_ended: bool) -> Result<bool, ConnectionError> {
-        let (mut messages, mut failure) = (Vec::new(), None);
+        let (mut messages, mut failure, mut large) = (Vec::new(), None, None);
         while messages.len() < BATCH_MESSAGES_MAX && failure.is_none() {
+            if self.listener.sink.endpoint.protocol == Protocol::Forward {
+                large = self.session.begin_parts(&mut self.buffer);
+            }
+            if large.is_some() {
+                break;
+            }
             match self.framer.next(&mut self.buffer, has_ended) {
                 Ok(Some(bytes)) => messages.push(Message { sender: self.sender, bytes }),
                 Ok(None) => break,
                 Err(error) => failure = Some(error.into()),
             }
         }
-        if messages.is_empty() {
+        if messages.is_empty() && large.is_none() {
             return failure.map_or(Ok(false), Err);
         }
-        let response = self.listener.sink.store(messages, &mut self.session).await;
+        let mut response = self.listener.sink.store(messages, &mut self.session).await;
+        if let Some(parts) = large {
+            self.respond(&response).await?;
+            self.store_parts(parts).await?;
+            response = self.session.take_acknowledgements();
+        }
         if self.large.take().is_some() {
             // The rest of the buffer would keep the memory of the large message.
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
         self.respond(&response).await?;
         failure.map_or(Ok(true), Err)
+    }
+
+    /// Reads and stores the rest of a large Forward message.
+    async fn store_parts(&mut self, mut parts: Box<Parts>) -> Result<(), ConnectionError> {
+        self.framer.reset();
+        loop {
+            let (sink, before) = (&self.listener.sink, self.buffer.len());
+            let streamed = self.session.store_parts(parts, &mut self.buffer).await;
+            sink.metrics.on_body(sink.endpoint.scheme, before.saturating_sub(self.buffer.len()));
+            let has_stored;
+            (parts, has_stored) = match streamed {
+                Streamed::Open { parts, has_stored } => (parts, has_stored),
+                Streamed::Stored => return Ok(()),
+                Streamed::Failed => return Err(ConnectionError::Abandoned),
+            };
+            if let Some((_, deadline)) = self.large.as_mut().filter(|_| has_stored) {
+                *deadline = Instant::now() + TRANSFER_TIMEOUT;
+            }
+            if self.read().await? {
+                return Err(FrameError::Incomplete.into());
+            }
+        }
     }
 
     async fn respond(&mut self, response: &[u8]) -> Result<(), ConnectionError> {
@@ -213,6 +247,8 @@ enum ConnectionError {
     Slow,
     #[error("the node stopped before it had read everything")]
     Stopped,
+    #[error("the rest of a large message was not read")]
+    Abandoned,
     #[error(transparent)]
     Frame(#[from] FrameError),
 }
@@ -222,7 +258,7 @@ impl ConnectionError {
         match self {
             Self::Handshake(_) | Self::NoCertificate => Loss::Forbidden,
             Self::OtherProtocol | Self::Frame(FrameError::TooLarge(_)) => Loss::Malformed,
-            Self::Slow | Self::Frame(FrameError::Incomplete) => Loss::Incomplete,
+            Self::Slow | Self::Abandoned | Self::Frame(FrameError::Incomplete) => Loss::Incomplete,
             Self::Stopped => Loss::Stopped,
         }
     }
@@ -234,7 +270,7 @@ const BUFFER_BYTES: usize = 64 << 10;
 const LARGE_MESSAGES_MAX: usize = 8;
 /// Maximum messages of a connection that are stored together.
 const BATCH_MESSAGES_MAX: usize = 1024;
-/// Maximum time to receive a large message or to send acknowledgements. The connection is closed after it.
+/// Maximum time to receive a large message or one of its parts, or to send acknowledgements. The connection is closed after it.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 /// The pause after a failure to accept, which usually means that the process has no file descriptors left.

@@ -9,6 +9,7 @@ use regex::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
 use super::password::redacting;
+use super::seams::{Seam, around_marks};
 
 /// A built-in pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
@@ -40,6 +41,23 @@ pub(super) struct Pattern {
     decodes: bool,
     /// Whether a secret is the whole value of its key, whatever characters it has.
     takes_values: bool,
+    /// The characters besides `_` with which the pattern may spell the name of a field. Decoders replace them.
+    separators: Vec<&'static str>,
+    /// Whether the pattern may describe a member of a JSON object. Decoders turn these into fields.
+    has_quotes: bool,
+}
+
+/// The surroundings of a text.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Place<'a> {
+    /// The name of the field whose value it is.
+    pub(super) name: Option<&'a str>,
+    /// The neighbours, if it is a piece of a line.
+    pub(super) seam: Option<&'a Seam>,
+    /// Whether it may have lost its middle before a rule has seen it.
+    pub(super) is_cut: bool,
+    /// Secrets inside one of these texts stay.
+    pub(super) kept: &'a [String],
 }
 
 /// The part of a match that is replaced.
@@ -67,12 +85,21 @@ impl Pattern {
         let names = || regex.capture_names().map(Option::unwrap_or_default);
         let alternatives = names().enumerate().filter(|(_, name)| name.starts_with("secret_or_")).map(|(at, _)| at);
         let groups = names().position(|name| name == "secret").map(|at| [at].into_iter().chain(alternatives).collect());
-        Ok(Self { secret: groups.map_or(Secret::Whole, Secret::Groups), regex, decodes: false, takes_values: false })
+        let (secret, has_quotes) = (groups.map_or(Secret::Whole, Secret::Groups), regex.as_str().contains('"'));
+        let is_used =
+            |separator: &&str| (has_quotes || regex.as_str().contains('=')) && regex.as_str().contains(separator);
+        let separators = ["-", "."].into_iter().filter(is_used).collect();
+        Ok(Self { secret, regex, decodes: false, takes_values: false, separators, has_quotes })
     }
 
     /// Compiles a preset.
     pub(super) fn of_preset(preset: Preset) -> Self {
-        let compile = |regex: &str| Self { decodes: true, ..Self::new(regex).expect("the tests compile all presets") };
+        let compile = |regex: &str| Self {
+            decodes: true,
+            separators: Vec::new(),
+            has_quotes: false,
+            ..Self::new(regex).expect("the tests compile all presets")
+        };
         match preset {
             Preset::Card => Self { secret: Secret::Card, ..compile(CARD) },
             Preset::Email => compile(&EMAIL.replace("ESCAPED_LETTER", ESCAPED_LETTER)),
@@ -86,17 +113,19 @@ impl Pattern {
         self.find(text, 0).is_some()
     }
 
-    /// Replaces all secrets that are not empty. Returns `None` if there are none. If `text` is the value of the field
-    /// `name`, also replaces its parts that are secrets in `name=text`. Secrets inside one of the texts `kept` stay.
-    pub(super) fn replace(&self, name: Option<&str>, text: &str, replacement: &str, kept: &[String]) -> Option<String> {
+    /// Replaces all secrets that are not empty. Returns `None` if there are none.
+    pub(super) fn replace(&self, place: Place<'_>, text: &str, replacement: &str) -> Option<String> {
         let mut secrets = self.secrets(text);
-        if let Some(name) = name {
-            let in_text = |at: usize| at.saturating_sub(name.len() + 1);
-            let named = self.secrets(&[name, "=", text].concat());
-            secrets.extend(named.iter().map(|secret| in_text(secret.start)..in_text(secret.end)));
-            secrets.sort_by_key(|secret| secret.start);
+        place.name.into_iter().for_each(|name| secrets.extend(self.secrets_of_field(name, text)));
+        if let Some(seam @ Seam { before, after }) = place.seam {
+            secrets.extend(self.secrets_between(before.as_deref().unwrap_or(""), text, after.as_deref().unwrap_or("")));
+            secrets.extend(seam.doubts(text));
         }
-        secrets.retain(|secret| !kept.iter().any(|kept| is_inside(text, secret, kept)));
+        if place.is_cut {
+            secrets.extend(around_marks(text));
+        }
+        secrets.sort_by_key(|secret| secret.start);
+        secrets.retain(|secret| !place.kept.iter().any(|kept| is_inside(text, secret, kept)));
         let (mut replaced, mut copied) = (String::new(), 0);
         for secret in secrets.into_iter().filter(|secret| !secret.is_empty()) {
             if secret.start >= copied {
@@ -105,6 +134,40 @@ impl Pattern {
             copied = copied.max(secret.end);
         }
         (copied > 0).then(|| replaced + &text[copied..])
+    }
+
+    /// Returns the parts of a value that are secrets in `name=value`, or in a form in which the field may have been sent.
+    fn secrets_of_field(&self, name: &str, value: &str) -> Vec<Range<usize>> {
+        let mut secrets = self.secrets_between(&[name, "="].concat(), value, "");
+        let separators = || self.separators.iter().filter(|_| name.contains('_'));
+        let spelled = separators().map(|separator| name.replace('_', separator) + "=");
+        secrets.extend(self.secrets_by_key(spelled, "q=", value, ""));
+        if self.has_quotes {
+            // The name has the keys of all surrounding objects.
+            let keys = name.rmatch_indices('_').take(KEY_WORDS_MAX).map(|(at, _)| &name[at + 1..]).chain([name]);
+            let keys = keys.flat_map(|key| separators().map(|it| key.replace('_', it)).chain([key.to_owned()]));
+            secrets.extend(self.secrets_by_key(keys.map(|key| format!("\"{key}\":\"")), "\"q\":\"", value, "\""));
+        }
+        secrets
+    }
+
+    /// Returns the secrets that a value has after one of `keys`, unless the pattern also matches after an `other` key.
+    fn secrets_by_key(
+        &self,
+        keys: impl Iterator<Item = String>,
+        other: &str,
+        value: &str,
+        end: &str,
+    ) -> Vec<Range<usize>> {
+        let secrets = Vec::from_iter(keys.flat_map(|key| self.secrets_between(&key, value, end)));
+        if !secrets.is_empty() && self.secrets_between(other, value, end).is_empty() { secrets } else { Vec::new() }
+    }
+
+    /// Returns the parts of `text` that are secrets if it stands between two others.
+    fn secrets_between(&self, before: &str, text: &str, after: &str) -> Vec<Range<usize>> {
+        let in_text = |at: usize| at.saturating_sub(before.len()).min(text.len());
+        let secrets = self.secrets(&[before, text, after].concat()).into_iter();
+        secrets.map(|secret| in_text(secret.start)..in_text(secret.end)).filter(|secret| !secret.is_empty()).collect()
     }
 
     /// Returns the places of the secrets, in the order of their starts. They can overlap.
@@ -249,6 +312,8 @@ const ESCAPED_LETTER: &str = r"\\u(?i-u:00[c-f][0-9a-f]|0[1-9a-f][0-9a-f]{2}|[13
 const BEARER: &str = r"(?ix-u)
     bearer (?:[\x20\t]+|%20|\+)
     (?P<secret> (?:\d+\|)? (?: [a-z0-9._~+/-] | \\+/ | (?:%|\\+u00)(?:2b|2f|7e) ){8,} (?: = | (?:%|\\+u00)3d )* )";
+/// Maximum words at the end of a field's name that are tried as the key of a nested object.
+const KEY_WORDS_MAX: usize = 4;
 /// Maximum memory of a compiled expression. It also bounds the time for each byte of a line.
 const REGEX_BYTES_MAX: usize = 4 << 20;
 
@@ -261,7 +326,7 @@ mod tests {
         for case in cases {
             let text = case.replace(['«', '»'], "");
             let expected = case.split(['«', '»']).step_by(2).collect::<Vec<_>>().join("#");
-            assert_eq!(pattern.replace(None, &text, "#", &[]).unwrap_or(text), expected);
+            assert_eq!(pattern.replace(Place::default(), &text, "#").unwrap_or(text), expected);
         }
     }
 
@@ -343,8 +408,25 @@ mod tests {
     #[test]
     fn a_field_matches_with_and_without_its_name() {
         for (regex, expected) in [(r"pw=\S+", "# b"), ("^a", "# b"), (r"\w", "# #"), ("pw=.*|b", "#"), ("pw=", "a b")] {
-            let replaced = Pattern::new(regex).unwrap().replace(Some("pw"), "a b", "#", &[]);
+            let replaced =
+                Pattern::new(regex).unwrap().replace(Place { name: Some("pw"), ..Place::default() }, "a b", "#");
             assert_eq!(replaced.as_deref().unwrap_or("a b"), expected, "{regex}");
+        }
+    }
+
+    #[test]
+    fn a_field_matches_in_the_forms_in_which_it_may_have_been_sent() {
+        for (regex, is_secret) in [
+            (r"x-api-key=\S+", true),
+            (r"api\.key=(?P<secret>\S+)", true),
+            (r#""x-api-key": ?"(?P<secret>[^"]+)""#, true),
+            (r#""key":"(?P<secret>[^"]+)""#, true),
+            (r#""(?P<secret>[^"]*v[^"]*)""#, false),
+            (r#""\w+":"(?P<secret>[^"]+)""#, false),
+            (r"api-\S+", false),
+        ] {
+            let place = Place { name: Some("headers_x_api_key"), ..Place::default() };
+            assert_eq!(Pattern::new(regex).unwrap().replace(place, "v", "#").is_some(), is_secret, "{regex}");
         }
     }
 

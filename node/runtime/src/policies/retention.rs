@@ -1,5 +1,6 @@
 //! Assigns tenants and streams to retention classes. A record gets its class when it is accepted, and keeps it.
 
+use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,9 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use logmesh_collect::known_value;
 use logmesh_ingest::Accepted;
+use logmesh_ingest::moved::{MOVED_LABELS, as_sent};
 use logmesh_logql::{StreamMatcher, parse_selector};
 use logmesh_protocol::policy::PolicyTable;
-use logmesh_protocol::record::{Chunk, ChunkWriter, Labels, metadata_pairs};
+use logmesh_protocol::record::{Chunk, ChunkWriter, Labels};
 use logmesh_protocol::replica::ClassStatus;
 use logmesh_protocol::retention::{DEFAULT_NAME, Definition, Definitions, Terms, used_classes, used_key};
 use logmesh_protocol::segment::{Class, Window};
@@ -55,8 +57,6 @@ pub struct Classifier {
     tenant: String,
     /// The value of `mesh.retention`.
     default: Duration,
-    /// Labels that a limit has turned into metadata. Selectors still match them, so that no record expires early.
-    moved: Vec<String>,
 }
 
 impl Retention {
@@ -87,7 +87,7 @@ impl Retention {
 
     /// Returns the classifier for a tenant. `default` is the value of `mesh.retention`.
     pub fn classifier(self: Arc<Self>, tenant: &str, default: Duration) -> Classifier {
-        Classifier { retention: self, tenant: tenant.to_owned(), default, moved: Vec::new() }
+        Classifier { retention: self, tenant: tenant.to_owned(), default }
     }
 
     /// Returns the classes and assignments as they would be with another class in the assignment `key`.
@@ -197,11 +197,6 @@ impl Classifier {
         Terms { retention: self.kept_for(class), budget_bytes, archive: None }
     }
 
-    /// Names the labels that a limit has turned into metadata.
-    pub fn with_moved(self, moved: Vec<String>) -> Self {
-        Self { moved, ..self }
-    }
-
     /// Returns the longest retention that a record of the tenant can get.
     pub fn longest(&self) -> Duration {
         let assigned = self.assignments().iter().map(|assignment| self.kept_for(assignment.class));
@@ -209,7 +204,7 @@ impl Classifier {
     }
 
     /// Takes the records out of `accepted`, which was decoded with an age limit of at most [`Classifier::longest`].
-    /// Rejects those that their class would delete at once.
+    /// Rejects or adapts those that their class would delete at once.
     pub fn divide(&self, accepted: &mut Accepted, now: Timestamp) -> Groups {
         let mut groups = Groups::new();
         let is_plain = self.assignments().is_empty() && self.retention.find(Class::DEFAULT).is_none();
@@ -218,51 +213,61 @@ impl Classifier {
                 groups.entry((Class::DEFAULT, group.window)).or_default().extend(group.chunks);
                 continue;
             }
-            for (class, chunk) in
+            for (place, chunk) in
                 group.chunks.into_iter().flat_map(|chunk| self.split(&chunk, group.window, accepted, now))
             {
-                groups.entry((class, group.window)).or_default().push(chunk);
+                groups.entry(place).or_default().push(chunk);
             }
         }
         groups
     }
 
-    /// Returns the records of a chunk by class. Copies them only if they have several classes, or some may be too old.
-    fn split(&self, bytes: &Bytes, window: Window, accepted: &mut Accepted, now: Timestamp) -> Vec<(Class, Bytes)> {
+    /// Returns the records of a chunk by class and window. Copies them only if they have several classes, or some may be too old.
+    fn split(
+        &self,
+        bytes: &Bytes,
+        window: Window,
+        accepted: &mut Accepted,
+        now: Timestamp,
+    ) -> Vec<((Class, Window), Bytes)> {
         let chunk = Chunk::decode(bytes).expect("this node has encoded the chunk");
-        let classes: Vec<Class> = chunk.streams.iter().map(|labels| self.class_of(labels, &[])).collect();
+        let mut numbers = accepted.take_numbers(window, chunk.record_count()).into_iter();
+        // The class of a stream with moved labels depends on the record.
+        let is_marked = |labels: &[u8]| labels.windows(MOVED_LABELS.len()).any(|name| name == MOVED_LABELS.as_bytes());
+        let classes =
+            Vec::from_iter(chunk.streams.iter().map(|labels| (!is_marked(labels)).then(|| self.class_of(labels, &[]))));
         let common =
-            classes.first().filter(|first| self.moved.is_empty() && classes.iter().all(|class| class == *first));
-        if let Some(class) = common.filter(|class| self.oldest(**class, now) <= window.start()) {
-            return vec![(*class, bytes.clone())];
+            classes.first().copied().flatten().filter(|first| classes.iter().all(|class| *class == Some(*first)));
+        if let Some(class) = common.filter(|class| self.oldest(*class, now) <= window.start()) {
+            return vec![((class, window), bytes.clone())];
         }
-        let mut parts = BTreeMap::new();
+        let (mut parts, mut bounds) = (BTreeMap::<_, ChunkWriter>::new(), BTreeMap::new());
         for record in chunk.records().map(|record| record.expect("this node has encoded the record")) {
-            let (labels, class) = (chunk.streams[record.stream as usize], classes[record.stream as usize]);
-            let class = if self.moved.is_empty() { class } else { self.class_of(labels, record.metadata) };
-            let begin = || (ChunkWriter::new(), self.oldest(class, now), self.too_old(class, now));
-            let (writer, oldest, too_old) = parts.entry(class).or_insert_with(begin);
-            if record.timestamp < *oldest {
-                accepted.rejected.add_old(record.timestamp, too_old);
-                accepted.record_count -= 1;
-                accepted.lines_bytes -= record.line.len() as u64;
-                continue;
-            }
+            let (labels, number) = (chunk.streams[record.stream as usize], numbers.next());
+            let class = classes[record.stream as usize].unwrap_or_else(|| self.class_of(labels, record.metadata));
+            let (oldest, too_old) =
+                bounds.entry(class).or_insert_with(|| (self.oldest(class, now), self.too_old(class, now)));
+            let (timestamp, metadata) = match record.timestamp < *oldest {
+                false => (record.timestamp, Cow::from(record.metadata)),
+                true if let Some((arrival, marked)) = accepted.on_too_old(&record, number, too_old, now) => {
+                    (arrival, marked.into())
+                }
+                true => continue,
+            };
+            let writer = parts.entry((class, Window::of(timestamp))).or_default();
             let place = writer.stream(labels);
-            writer.push_bytes(place, record.timestamp, record.metadata, record.line);
+            writer.push_bytes(place, timestamp, &metadata, record.line);
         }
-        let written = parts.into_iter().filter(|(_, (writer, ..))| writer.record_count() > 0);
-        written.map(|(class, (writer, ..))| (class, writer.finish().into())).collect()
+        parts.into_iter().map(|(place, writer)| (place, writer.finish().into())).collect()
     }
 
-    /// Returns the class of a record. A selector wins against the whole tenant, and a longer retention against a shorter.
+    /// Returns the class of a record, by the labels with which it was sent. A selector wins against the whole tenant, and a
+    /// longer retention against a shorter.
     /// If labels are unknown, returns the class with the longest retention that the record may have.
     fn class_of(&self, labels: &[u8], metadata: &[u8]) -> Class {
         let labels = LazyCell::new(|| {
             let labels = Labels::from_bytes(labels).expect("this node has encoded the labels");
-            let mut moved = metadata_pairs(metadata);
-            moved.retain(|(name, _)| labels.value(name).is_none() && self.moved.iter().any(|moved| moved == name));
-            Labels::new(labels.iter().chain(moved).map(|(name, value)| (name.to_owned(), value.to_owned())))
+            as_sent(&labels, metadata).unwrap_or(labels)
         });
         let decide = |selector: &StreamMatcher| selector.decide(|name| known_value(name, |name| labels.value(name)));
         let mut possible = Vec::new();

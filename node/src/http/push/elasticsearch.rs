@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
+use axum::http::header::WARNING;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use logmesh_ingest::elasticsearch;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use super::{Push, Refused};
+use super::{Push, Received, Refused, header_value};
 use crate::app::SharedApp;
 
 /// Returns the routes that store documents.
@@ -36,14 +37,16 @@ async fn bulk(
     request: Request,
 ) -> Result<Response, Refused> {
     let index = index.map(|index| index.0).unwrap_or_default();
-    let (sender, statuses) = oneshot::channel();
+    let (sender, items) = oneshot::channel();
     let push = Push::read(&app, request, "elasticsearch").await?;
     let stored = push.store(move |arrival, body| {
-        let (accepted, statuses) = elasticsearch::decode(arrival, body, &index)?;
-        _ = sender.send(statuses);
+        let (accepted, items) = elasticsearch::decode(arrival, body, &index)?;
+        _ = sender.send(items);
         Ok(accepted)
     });
-    Ok(stored.await?.answer_partial((HEADERS, statuses.await.unwrap_or_default()).into_response()))
+    let received = stored.await?;
+    let response = items.await.unwrap_or_default().response(&received.accepted);
+    Ok(with_warnings(&received, received.answer_partial((HEADERS, response).into_response())))
 }
 
 async fn document(
@@ -51,14 +54,24 @@ async fn document(
     Path(mut names): Path<BTreeMap<String, String>>,
     request: Request,
 ) -> Result<Response, Refused> {
-    let (index, id) = (names.remove("name").unwrap_or_default(), names.remove("id").unwrap_or_else(|| ID.to_owned()));
+    let (index, id) = (names.remove("name").unwrap_or_default(), names.remove("id"));
     let shards = json!({ "total": 1, "successful": 1, "failed": 0 });
     let created = json!({
-        "_index": index, "_id": id, "_version": 1, "result": "created", "_shards": shards, "_seq_no": 0, "_primary_term": 1,
+        "_index": index, "_id": id.as_deref().unwrap_or(ID), "_version": 1, "result": "created", "_shards": shards, "_seq_no": 0, "_primary_term": 1,
     });
     let push = Push::read(&app, request, "elasticsearch").await?;
-    let received = push.store(move |arrival, body| elasticsearch::decode_document(arrival, body, &index)).await?;
-    Ok(received.answer((StatusCode::CREATED, HEADERS, created.to_string())))
+    let id = id.unwrap_or_default();
+    let received = push.store(move |arrival, body| elasticsearch::decode_document(arrival, body, &index, &id)).await?;
+    Ok(with_warnings(&received, received.answer((StatusCode::CREATED, HEADERS, created.to_string()))))
+}
+
+/// Tells of changed records in the header that Elastic's clients log (RFC 7234, section 5.5).
+fn with_warnings(received: &Received, mut response: Response) -> Response {
+    for sentence in received.changes() {
+        let warning = format!("299 Elasticsearch-{VERSION}-unknown \"{}\"", sentence.replace(['"', '\\'], "'"));
+        header_value(&warning).into_iter().for_each(|warning| _ = response.headers_mut().append(WARNING, warning));
+    }
+    response
 }
 
 /// Returns the routes that shippers probe. Every template, policy, pipeline and index appears to exist, and creating

@@ -30,7 +30,7 @@ pub(in crate::http) async fn export(State(app): State<SharedApp>, request: Reque
     let (is_compressed, message) = unframe(&push.body)?;
     (push.body, push.encoding) = (message, encoding.filter(|_| is_compressed));
     let received = push.store(|arrival, body| otlp::decode_protobuf(body, arrival.limits, arrival.now)).await?;
-    Ok(received.answer_partial(success(&otlp::response(&received.accepted, false))))
+    Ok(received.answer_partial(success(&otlp::response(&received.accepted, &received.changes(), false))))
 }
 
 pub(super) fn is_grpc(headers: &HeaderMap) -> bool {

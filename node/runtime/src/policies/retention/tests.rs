@@ -55,11 +55,11 @@ fn each_record_gets_its_class_or_is_rejected() {
 #[test]
 fn selectors_match_labels_that_a_limit_has_moved() {
     let now = Window(NOW).start();
-    let body =
-        json!({ "streams": [{ "stream": { "a": "b" }, "values": [[now.to_string(), "", { "app": "debug" }]] }] });
     for (moved, class) in [("app", 1), ("trace", 2)] {
+        let (stream, values) = (json!({ MOVED_LABELS: moved }), json!([[now.to_string(), "", { "app": "debug" }]]));
+        let body = json!({ "streams": [{ "stream": stream, "values": values }] });
         let mut accepted = loki_push::decode_json(body.to_string().as_bytes(), &Limits::default(), now).unwrap();
-        let classifier = retention().classifier("shop", Window::LENGTH).with_moved(vec![moved.to_owned()]);
+        let classifier = retention().classifier("shop", Window::LENGTH);
         assert!(classifier.divide(&mut accepted, now).into_keys().eq([(Class(class), Window(NOW))]));
     }
 }
