@@ -6,6 +6,7 @@ mod pieces;
 mod programs;
 mod refusals;
 mod replays;
+mod uncut;
 
 use std::thread::{scope, sleep};
 use std::time::Duration;

@@ -1,7 +1,9 @@
 //! One deletion, compiled: which records it covers.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use logmesh_ingest::moved::{MOVED_LABELS, as_sent, may_lack};
 use logmesh_ingest::with_first_level;
 use logmesh_logql::{
     Expr, FieldLimit, LineOp, LinePattern, LogExpr, Predicate, Stage, StreamMatcher, parse, reads_level,
@@ -29,6 +31,8 @@ pub(super) struct Rule {
     /// Whether a record must also pass with the level of the first reading.
     has_first_levels: bool,
     probe: OnceLock<Option<Probe>>,
+    /// Whether the selector has met a stream whose records have one of its labels as metadata.
+    reads_metadata: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -69,6 +73,7 @@ impl Rule {
             limit,
             has_first_levels: !deletion.query.trim_end_matches(ALL_FIELDS).ends_with(STATED_LEVELS),
             probe: OnceLock::new(),
+            reads_metadata: AtomicBool::new(false),
         })
     }
 
@@ -83,6 +88,7 @@ impl Rule {
             limit: rule.limit,
             has_first_levels: false,
             probe: OnceLock::new(),
+            reads_metadata: AtomicBool::new(false),
         }
     }
 
@@ -93,6 +99,18 @@ impl Rule {
 
     /// Returns whether the rule may cover records of this stream.
     pub(super) fn matches(&self, labels: &Labels) -> bool {
+        if self.selects(labels) {
+            return true;
+        }
+        let may_select = self.may_select_as_sent(labels);
+        if may_select {
+            self.reads_metadata.store(true, Ordering::Relaxed);
+        }
+        may_select
+    }
+
+    /// Returns whether the selector matches these labels.
+    fn selects(&self, labels: &Labels) -> bool {
         match &self.test {
             Test::Plain(compiled) => compiled.matcher.matches(labels),
             Test::Secret(secret) => secret.for_values(labels.iter().map(|(_, value)| value)).matcher.matches(labels),
@@ -100,9 +118,22 @@ impl Rule {
         }
     }
 
-    /// Returns whether the rule depends on more than the stream and the time of a record.
+    /// Returns whether the selector depends on labels that the records of this stream have as metadata.
+    fn may_select_as_sent(&self, labels: &Labels) -> bool {
+        let known = |name: &str| (!may_lack(labels, name)).then(|| labels.value(name).unwrap_or_default());
+        match &self.test {
+            _ if labels.value(MOVED_LABELS).is_none() => false,
+            Test::Plain(compiled) => compiled.matcher.decide(known).is_none(),
+            Test::Secret(secret) => secret.for_values(std::iter::empty()).matcher.decide(known).is_none(),
+            Test::Text(_) | Test::Quotes(..) => false,
+        }
+    }
+
+    /// Returns whether the rule depends on more than the stream and the time of a record, in the streams that it has
+    /// [matched](Rule::matches).
     pub(super) fn needs_lines(&self) -> bool {
         match &self.test {
+            _ if self.reads_metadata.load(Ordering::Relaxed) => true,
             Test::Plain(compiled) => !compiled.log.stages.is_empty(),
             Test::Secret(secret) => secret.has_stages(),
             Test::Text(_) | Test::Quotes(..) => true,
@@ -145,6 +176,9 @@ impl Rule {
 
     /// Returns the covered rows of a stream that [matches](Rule::matches).
     pub(super) fn covered(&self, filters: &mut Filters, rows: &Rows, stream: &StreamRows) -> Vec<usize> {
+        let is_selected =
+            |row: &usize| as_sent(&stream.labels, rows.metadata_of(*row)).is_some_and(|sent| self.selects(&sent));
+        let selected = (!self.selects(&stream.labels)).then(|| Vec::from_iter(stream.rows.clone().filter(is_selected)));
         let compiled = match &self.test {
             Test::Plain(compiled) => compiled.clone(),
             Test::Secret(secret) => secret.for_rows(rows, stream),
@@ -157,6 +191,7 @@ impl Rule {
             (compiled, predicate)
         });
         let mut covered = predicate.passing(rows, stream, self.time);
+        selected.iter().for_each(|selected| covered.retain(|row| selected.binary_search(row).is_ok()));
         if self.has_first_levels && compiled.reads_level {
             covered.retain(|row| {
                 let (labels, line) = (&stream.labels, rows.line(*row));
