@@ -264,12 +264,16 @@ impl Intake {
         let doubt = if is_collected { self.doubted_time().await } else { Duration::ZERO };
         let (mut limits, now) = (Self::limits(&tenant, &classifier), Clock::timestamp());
         limits.past_max = limits.past_max.saturating_add(doubt);
-        limits.keeps_whole = rules.exist_for(&tenant.name);
+        let was_held = admitted.delivery.protocol == held::PROTOCOL;
+        limits.keeps_whole = was_held || rules.exist_for(&tenant.name);
         let (past_max, body_bytes) = (limits.past_max, admitted.body_bytes);
         let decoded = run_decoder(body_bytes, move || {
             let _decoder = decoder;
-            let decoded =
-                if is_collected { decode_unsplit(&limits, |limits| decode(limits, now)) } else { decode(&limits, now) };
+            let decoded = if is_collected && !was_held {
+                decode_unsplit(&limits, |limits| decode(limits, now))
+            } else {
+                decode(&limits, now)
+            };
             charge_waste(&tenant, body_bytes, decoded.as_ref().ok());
             let mut accepted = decoded?;
             let effects = enforce(&rules, &tenant, &limits, &mut accepted)?;
@@ -282,6 +286,8 @@ impl Intake {
             effects.withhold_quotes(&mut accepted.rejected);
         }
         let postponed = if is_collected { None } else { self.postpone_untimely(&accepted.rejected, past_max).await };
+        // The cuts of held records were counted when they arrived.
+        accepted.adapted.cut = if was_held { 0 } else { accepted.adapted.cut };
         self.metrics.on_accepted(admitted.delivery.protocol, &accepted);
         let copies = self.push(admitted, groups).await?;
         self.forwarding.iter().for_each(|forwarding| forwarding.on_stored());

@@ -63,6 +63,26 @@ fn new_nodes_that_meet_only_each_other_wait_for_the_silent_seed() {
 }
 
 #[test]
+fn held_lines_are_cut_after_the_rules() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = stopped_mesh_with_rules();
+    let mut new = mesh.plan("new").set("LOGMESH_LIMITS_LINE_BYTES_MAX", "1KiB").start();
+    new.wait_unready("ever answered");
+    // Wherever the end of a cut line begins, one of these has its name before that place, and its secret after it.
+    let lines =
+        (0..1_000).step_by(5).map(|after| format!("{} password={SECRET} {}", "a".repeat(2_000), "z".repeat(after)));
+    let entries = lines.map(|line| [now_nanos().to_string(), line]);
+    let streams = json!([{ "stream": { "service_name": "shop" }, "values": Vec::from_iter(entries) }]);
+    assert!(new.client().try_push(None, &streams).text().contains("200 records were stored, but cut"));
+    mesh.nodes[0].restart();
+    new.wait_ready();
+    let found =
+        eventually(LONG_TIMEOUT, "a complete answer", || Some(find_all(&new.client(), ALL)).filter(|it| it.complete));
+    assert_eq!(found.lines.values().sum::<u64>(), 200, "no line is split");
+    assert!(found.lines.keys().all(|line| line.len() <= 1024 && !line.contains(&SECRET[5..])));
+}
+
+#[test]
 fn a_wiped_node_waits_for_the_rules_again() {
     let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);

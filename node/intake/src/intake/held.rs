@@ -8,16 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use logmesh_ingest::{Accepted, BodyError, Group, Limits};
+use logmesh_ingest::{Accepted, BodyError, Group, Limits, decode_unsplit};
 use logmesh_protocol::codec;
 use logmesh_protocol::record::Chunk;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Timestamp;
+use logmesh_protocol::varint::{put_bytes, take_bytes};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::jobs::{Failure, Outcome};
 use logmesh_runtime::mesh::Refusal;
 use logmesh_store::{Commit, CommitError, Store};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::sync::{RwLock, RwLockReadGuard, oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -47,9 +49,21 @@ pub(super) struct Holding<'a> {
     _lock: RwLockReadGuard<'a, ()>,
 }
 
-/// Some held chunks of one tenant.
+/// What chunks must have in common to be released together.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Kind {
+    tenant: String,
+    /// See [`Accepted::splits`].
+    splits: bool,
+    /// See [`Accepted::restamps`].
+    restamps: bool,
+}
+
+/// Some held chunks of one [`Kind`].
 #[derive(Default)]
 struct Part {
+    /// Whether a record exceeds a limit, and must be cut after the rules.
+    has_cuts: bool,
     keys: Vec<String>,
     chunks: BTreeMap<Window, Vec<Bytes>>,
 }
@@ -83,13 +97,18 @@ impl Held {
         &self,
         store: &Store,
         admitted: &Admitted,
-        groups: Vec<Group>,
+        accepted: &mut Accepted,
     ) -> Result<oneshot::Receiver<Result<(), CommitError>>, IntakeError> {
         let mut numbers = self.numbers.lock();
         let (numbers, mut settings) = (numbers.as_mut().map_err(|_| IntakeError::Store)?, admitted.positions.to_vec());
-        for Group { window, chunks, .. } in groups {
+        let kind =
+            Kind { tenant: admitted.delivery.tenant.clone(), splits: accepted.splits, restamps: accepted.restamps };
+        for Group { window, chunks, .. } in std::mem::take(&mut accepted.groups) {
             for chunk in chunks {
-                settings.push((key(numbers.end), codec::encode(VERSION, &(&admitted.delivery.tenant, window, chunk))));
+                let mut value = Vec::new();
+                put_bytes(&mut value, &codec::encode(VERSION, &(&kind, window, accepted.adapted.cut > 0)));
+                value.extend_from_slice(&chunk);
+                settings.push((key(numbers.end), value));
                 numbers.end += 1;
                 self.has_records.send_if_modified(|has_records| !std::mem::replace(has_records, true));
             }
@@ -129,17 +148,18 @@ impl Intake {
     ) -> Result<Stored, IntakeError> {
         let decoder = admitted.tenant.start_decoding().await?;
         let limits = Self::limits(&admitted.tenant, &self.classifier(&admitted.tenant.name));
-        let past_max = limits.past_max;
+        let (past_max, is_collected) = (limits.past_max, !admitted.positions.is_empty());
         let decoded = run_decoder(admitted.body_bytes, move || {
             let _decoder = decoder;
-            decode(&limits, Clock::timestamp())
+            let (limits, now) = (Limits { keeps_whole: true, ..limits }, Clock::timestamp());
+            if is_collected { decode_unsplit(&limits, |limits| decode(limits, now)) } else { decode(&limits, now) }
         });
         let mut accepted = decoded.await??;
         admitted.tenant.on_rejected(&mut accepted.rejected);
         if !admitted.delivery.is_answered && !accepted.rejected.is_empty() {
             accepted.rejected.first = vec![WITHHELD.to_owned()];
         }
-        let written = holding.held.write(&self.store, &admitted, std::mem::take(&mut accepted.groups))?;
+        let written = holding.held.write(&self.store, &admitted, &mut accepted)?;
         let refused = |refusal| IntakeError::of_refusal(refusal, &self.store.disk());
         match written.await {
             Ok(Ok(())) => {}
@@ -149,7 +169,6 @@ impl Intake {
         // The records themselves count when they are released.
         self.metrics
             .on_accepted(admitted.delivery.protocol, &Accepted { record_count: 0, lines_bytes: 0, ..accepted.clone() });
-        let is_collected = !admitted.positions.is_empty();
         let postponed = if is_collected { None } else { self.postpone_untimely(&accepted.rejected, past_max).await };
         Ok(Stored { accepted, dropped: 0, copies: 1, postponed, warnings: Vec::new() })
     }
@@ -188,31 +207,39 @@ impl Intake {
     }
 
     /// Stores each part, and removes its chunks in the same write.
-    async fn store_parts(&self, parts: BTreeMap<String, Part>) -> Result<(), IntakeError> {
-        for (tenant, Part { keys, chunks }) in parts {
+    async fn store_parts(&self, parts: BTreeMap<Kind, Part>) -> Result<(), IntakeError> {
+        for (Kind { tenant, splits, restamps }, Part { has_cuts, keys, chunks }) in parts {
             let mut admitted =
                 self.admit(Delivery { copies: 1, is_relayed: true, ..Delivery::new(PROTOCOL, tenant) })?;
             admitted.positions = keys.into_iter().map(|key| (key, Vec::new())).collect();
-            admitted.share.grow(2 * chunks.values().flatten().map(Bytes::len).sum::<usize>()).await?;
-            self.store(admitted, move |_, _| Ok(accepted_of(chunks))).await?;
+            admitted
+                .share
+                .grow(2 * chunks.values().flatten().map(Bytes::len).sum::<usize>().min(RELEASE_BYTES))
+                .await?;
+            let mut accepted = Accepted { splits, restamps, ..accepted_of(chunks) };
+            accepted.adapted.cut = has_cuts.into();
+            self.store(admitted, move |_, _| Ok(accepted)).await?;
         }
         Ok(())
     }
 }
 
-/// Saves `numbers`, and then reads their first chunks. Returns these by their tenants, and the next number.
-fn read_parts(store: &Store, numbers: Range<u64>, chunks_max: usize) -> Result<(BTreeMap<String, Part>, u64), Failure> {
+/// Saves `numbers`, and then reads their first chunks. Returns these by their kinds, and the next number.
+fn read_parts(store: &Store, numbers: Range<u64>, chunks_max: usize) -> Result<(BTreeMap<Kind, Part>, u64), Failure> {
     // This also waits for the writes of deliveries whose clients have disconnected.
     store.commit_settings([(NUMBERS_KEY.to_owned(), encode_numbers(&numbers))].into()).map_err(failed)?;
-    let (mut parts, mut bytes, mut next) = (BTreeMap::<String, Part>::new(), 0, numbers.start);
+    let (mut parts, mut bytes, mut next) = (BTreeMap::<Kind, Part>::new(), 0, numbers.start);
     while next < numbers.end.min(numbers.start + chunks_max as u64) && bytes < RELEASE_BYTES {
         if let Some(value) = store.setting(&key(next)).map_err(unreadable)? {
-            let (tenant, window, chunk): (_, _, Bytes) = codec::decode_large(VERSION, &value).map_err(unreadable)?;
-            Chunk::decode(&chunk).map_err(unreadable)?;
+            let mut chunk = &value[..];
+            let head = take_bytes(&mut chunk).map_err(unreadable)?;
+            let (kind, window, has_cuts): (_, _, bool) = codec::decode(VERSION, head).map_err(unreadable)?;
+            Chunk::decode(chunk).map_err(unreadable)?;
             bytes += chunk.len();
-            let part = parts.entry(tenant).or_default();
+            let part = parts.entry(kind).or_default();
+            part.has_cuts |= has_cuts;
             part.keys.push(key(next));
-            part.chunks.entry(window).or_default().push(chunk);
+            part.chunks.entry(window).or_default().push(Bytes::copy_from_slice(chunk));
         }
         next += 1;
     }
@@ -252,8 +279,8 @@ fn failed(error: impl std::fmt::Display) -> Failure {
 /// The setting with the numbers of the held chunks. It exists from the first start of a new node until the release.
 const NUMBERS_KEY: &str = "held";
 const VERSION: u8 = 1;
-/// The value of the label `protocol` in metrics.
-const PROTOCOL: &str = "held";
+/// The value of the label `protocol` in metrics. Such a delivery is decoded already, and its records are whole.
+pub(super) const PROTOCOL: &str = "held";
 /// Approximate size of the chunks that are released together.
 const RELEASE_BYTES: usize = 2 << 20;
 /// Maximum chunks that are released together.
