@@ -13,6 +13,7 @@ mod layout;
 mod lookalike;
 mod neighbours;
 mod object;
+mod order;
 mod pairs;
 mod pattern;
 mod resolve;
@@ -31,6 +32,7 @@ pub use self::fields::field_rank;
 pub(crate) use self::fields::is_zone_field;
 use self::fields::{Fields, Role};
 pub use self::neighbours::Neighbours;
+use self::order::Shifts;
 use self::zones::Zone;
 pub use self::zones::zone_named;
 use crate::text::without_colours;
@@ -94,10 +96,7 @@ impl Finding {
     }
 
     fn of_unix(nanos: i64) -> Self {
-        Self {
-            found: Some(FoundTimestamp { nanos, layout: Layout::Epoch, is_local: false, lead: Lead::Nothing }),
-            doubt: None,
-        }
+        Self { found: Some(FoundTimestamp::exact(nanos, Layout::Epoch)), doubt: None }
     }
 }
 
@@ -117,6 +116,18 @@ pub struct FoundTimestamp {
     /// Whether the timestamp had no time zone, so that [`TimestampReader::zone`] was used.
     pub is_local: bool,
     pub(crate) lead: Lead,
+    pub(crate) shifts: Shifts,
+}
+
+impl FoundTimestamp {
+    /// Returns a timestamp that has only one meaning, and begins its line.
+    fn exact(nanos: i64, layout: Layout) -> Self {
+        Self { nanos, layout, is_local: false, lead: Lead::Nothing, shifts: Shifts::NONE }
+    }
+
+    fn has_form_of(self, other: Self) -> bool {
+        (self.lead, self.layout, self.is_local) == (other.lead, other.layout, other.is_local)
+    }
 }
 
 /// The text before a timestamp.

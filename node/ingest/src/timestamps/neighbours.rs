@@ -3,24 +3,27 @@
 //! `Commit: 2024-01-01 09:00:00` and `myapp: 2026-12-17 11:51:57` look alike. A date belongs to the message if the log
 //! writes its times in another form, and the date does not fit between them.
 
-use super::{Finding, FoundTimestamp, Lead, TimestampFormat, TimestampReader};
+use super::order::Orders;
+use super::{Finding, FoundTimestamp, Layout, Lead, TimestampFormat, TimestampReader};
 
-/// The last timestamp of one source.
+/// The last timestamp of one source, and the order of its dates.
 #[derive(Debug, Default)]
 pub struct Neighbours {
     last: Option<FoundTimestamp>,
+    orders: Orders,
 }
 
 impl Neighbours {
     /// Returns the finding of the next line, or an empty one if its date belongs to the message. The `following` lines
-    /// are read only if the time jumps and its form changes.
+    /// are read only if the time jumps and its form changes, or if the order of its date is unknown.
     #[inline]
     pub fn check<'a>(
         &mut self,
         reader: &TimestampReader,
         finding: Finding,
-        following: impl Iterator<Item = &'a [u8]>,
+        following: impl Iterator<Item = &'a [u8]> + Clone,
     ) -> Finding {
+        let finding = self.order(reader, finding, following.clone());
         let Some(found) = finding.found else { return finding };
         let is_guess = matches!(reader.format, TimestampFormat::Common | TimestampFormat::Ordered(_));
         let continues = |last: FoundTimestamp| {
@@ -32,6 +35,17 @@ impl Neighbours {
         }
         self.last = Some(found);
         finding
+    }
+
+    /// Like [`Neighbours::check`] for a date that is certainly a timestamp, but may be read in several orders.
+    #[inline]
+    pub fn order<'a>(
+        &mut self,
+        reader: &TimestampReader,
+        finding: Finding,
+        following: impl Iterator<Item = &'a [u8]>,
+    ) -> Finding {
+        self.orders.apply(reader, finding, following)
     }
 
     fn is_mention(
@@ -65,8 +79,11 @@ impl Neighbours {
 }
 
 impl FoundTimestamp {
-    fn has_form_of(self, other: Self) -> bool {
-        (self.lead, self.layout, self.is_local) == (other.lead, other.layout, other.is_local)
+    /// Returns whether this is the time of its line, whatever its age: it stands where only loggers write one, or where the
+    /// timestamp of an `adjacent` line stands.
+    pub fn is_certain(self, mut adjacent: impl Iterator<Item = Self>) -> bool {
+        let is_leading = self.lead == Lead::Nothing && self.layout != Layout::Epoch;
+        is_leading || adjacent.any(|other| other.has_form_of(self))
     }
 
     /// Returns whether messages often have a date in this place.

@@ -5,7 +5,7 @@ use jiff::fmt::strtime::BrokenDownTime;
 use super::cursor::Cursor;
 use super::layout::{Date, Day, Reading};
 use super::zones::{self, Zone};
-use super::{Finding, FoundTimestamp, Layout, Lead, TimestampReader};
+use super::{Finding, FoundTimestamp, Layout, TimestampReader};
 
 /// Reads the timestamp with which `text` begins, and returns it with its length. A zone after it applies if the pattern
 /// has none.
@@ -13,7 +13,7 @@ pub(super) fn read(reader: &TimestampReader, pattern: &str, text: &[u8]) -> Opti
     let (time, at) = BrokenDownTime::parse_prefix(pattern, text).ok()?;
     if let Some(timestamp) = time.timestamp() {
         let nanos = i64::try_from(timestamp.as_nanosecond()).ok()?;
-        let found = FoundTimestamp { nanos, layout: Layout::Pattern, is_local: false, lead: Lead::Nothing };
+        let found = FoundTimestamp::exact(nanos, Layout::Pattern);
         return Some((Finding { found: Some(found), doubt: None }, at));
     }
     let day = match time.to_date() {

@@ -5,6 +5,7 @@ use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
 
 use super::layout::{Date, Day, Reading};
+use super::order::Shifts;
 use super::zones::{Zone, zone_named};
 use super::{DateOrder, Doubt, Finding, FoundTimestamp, Layout, Lead, TimestampFormat, TimestampReader};
 
@@ -21,14 +22,16 @@ impl TimestampReader {
     /// Returns the time that a timestamp stands for. A day that does not exist is [`Doubt::Unrecognised`].
     pub(super) fn resolve(&self, reading: &Reading<'_>) -> Finding {
         let meaning = match reading.date {
-            Date::Sure(day) => self.on_day(day, reading),
+            Date::Sure(day) => self.on_day(day, reading).map(|meaning| (meaning, Shifts::NONE)),
             Date::Numbers { days, usual } => self.choose(days.map(|day| self.on_day(day?, reading)), usual),
         };
         match meaning {
             // A plain number that stands for a time in the future is probably not a timestamp.
-            Some(meaning) if reading.layout == Layout::Epoch && self.is_future(meaning.nanos) => Finding::default(),
-            Some(Meaning { nanos, is_local, doubt, .. }) => Finding {
-                found: Some(FoundTimestamp { nanos, layout: reading.layout, is_local, lead: Lead::Nothing }),
+            Some((meaning, _)) if reading.layout == Layout::Epoch && self.is_future(meaning.nanos) => {
+                Finding::default()
+            }
+            Some((Meaning { nanos, is_local, doubt, .. }, shifts)) => Finding {
+                found: Some(FoundTimestamp { nanos, layout: reading.layout, is_local, lead: Lead::Nothing, shifts }),
                 doubt,
             },
             None => Finding::missing(Doubt::Unrecognised),
@@ -40,21 +43,24 @@ impl TimestampReader {
         i128::from(nanos) > self.latest.as_nanosecond() + DAY.as_nanos()
     }
 
-    /// Chooses among the meanings that each [`DateOrder`] gives a date.
-    fn choose(&self, meanings: [Option<Meaning>; 3], usual: Option<DateOrder>) -> Option<Meaning> {
+    /// Chooses among the meanings that each [`DateOrder`] gives a date. Also returns the other possible ones.
+    fn choose(&self, meanings: [Option<Meaning>; 3], usual: Option<DateOrder>) -> Option<(Meaning, Shifts)> {
         if let TimestampFormat::Ordered(order) = self.format {
-            return meanings[order as usize];
+            return Some((meanings[order as usize]?, Shifts::NONE));
         }
         let has_past = meanings.iter().flatten().any(|meaning| !self.is_future(meaning.nanos));
-        let possible = || meanings.iter().flatten().filter(|meaning| !has_past || !self.is_future(meaning.nanos));
+        let candidates = meanings.map(|meaning| meaning.filter(|meaning| !has_past || !self.is_future(meaning.nanos)));
+        let possible = || candidates.iter().flatten();
+        let with_shifts = |chosen: Meaning| (chosen, Shifts::of(chosen.nanos, candidates.map(|it| Some(it?.nanos))));
         let nearest =
             *possible().min_by_key(|meaning| (i128::from(meaning.nanos) - self.latest.as_nanosecond()).abs())?;
         if let Some(usual) = usual.and_then(|order| meanings[order as usize]).filter(|usual| usual.year == nearest.year)
         {
-            return Some(usual);
+            // The order is that of the form, even if the clock of its writer is ahead.
+            return Some(if self.is_future(usual.nanos) { (usual, Shifts::NONE) } else { with_shifts(usual) });
         }
         let is_sure = possible().all(|meaning| meaning.nanos == nearest.nanos);
-        Some(if is_sure { nearest } else { Meaning { doubt: Some(Doubt::DayOrMonth), ..nearest } })
+        Some(with_shifts(if is_sure { nearest } else { Meaning { doubt: Some(Doubt::DayOrMonth), ..nearest } }))
     }
 
     /// Returns the time on a day. A missing year is the latest in which the time is not in the future.

@@ -57,4 +57,29 @@ fn old_merged_and_unordered_logs_keep_their_times() {
     assert_eq!(dated("iso", &[TODAY, "Commit: 2024-01-01 09:00:00", TODAY]), "+++");
 }
 
+#[test]
+fn dates_that_allow_one_order_decide_for_their_neighbours() {
+    for (dates, expected) in [
+        ("28/02/2026 04/03/2026 13/03/2026", "02-28 03-04 03-13"),
+        ("02/28/2026 03/04/2026 04/03/2026", "02-28 03-04 04-03"),
+        ("04/03/2026 05/03/2026 13/03/2026", "03-04 03-05 03-13"),
+        ("28/02/26 04/03/26 13/03/26", "02-28 03-04 03-13"),
+        ("28/02 04/03 13/03", "02-28 03-04 03-13"),
+        ("02.28.2026 03.04.2026", "02-28 03-04"),
+        ("28/02/2026 02/28/2026 03/04/2026", "02-28 02-28 03-04"),
+        ("04/03/2026 04/04/2026", "04-03? 04-04"),
+    ] {
+        let lines = Vec::from_iter(dates.split(' ').map(|date| format!("{date} 12:00:00 started")));
+        let (reader, mut neighbours) = (reader("auto"), Neighbours::default());
+        let show = |(at, line): (usize, &String)| {
+            let following = lines[at + 1..].iter().map(|line| line.as_bytes());
+            let finding = neighbours.check(&reader, reader.read(line.as_bytes()), following);
+            let time = jiff::Timestamp::from_nanosecond(finding.nanos().unwrap().into()).unwrap();
+            let time = reader.zone.to_datetime(time).strftime("%Y %H %m-%d").to_string();
+            format!("{}{}", time.trim_start_matches("2026 12 "), if finding.doubt.is_some() { "?" } else { "" })
+        };
+        assert_eq!(Vec::from_iter(lines.iter().enumerate().map(show)).join(" "), expected, "{dates}");
+    }
+}
+
 const TODAY: &str = "2026-12-17T10:00:00Z started";
