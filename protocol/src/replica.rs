@@ -249,6 +249,7 @@ impl Replica {
             Input::ArchiveRead { id, reading } => self.archiving.read = (id, reading),
             Input::ArchiveFound(hours) => self.on_found(&hours),
             Input::Forget(node) => self.forget(node),
+            Input::AcceptLoss => self.accept_loss(),
             Input::Replace(node) => self.replace(node),
             Input::Configure(settings) => self.configure(&settings),
             Input::Leave => self.leave(),

@@ -20,6 +20,7 @@ use rocksdb::{
 
 use crate::catalog::Catalog;
 use crate::cores;
+use crate::directory::witness::Witness;
 use crate::directory::{CURRENT, DAMAGED, DATABASE, mark};
 use crate::disk::DiskGauge;
 use crate::error::{ReadError, WriteError, is_damage};
@@ -97,6 +98,8 @@ pub(crate) struct Db {
     /// Shared from the write of an extent's file until its header refers to it.
     pub(crate) filing: RwLock<()>,
     pub(crate) marks: Mutex<Marks>,
+    /// Locked during each durable write, so that its number is known.
+    pub(crate) witness: FairMutex<Witness>,
 }
 
 impl Db {
@@ -254,7 +257,13 @@ impl Db {
         let mut options = WriteOptions::default();
         options.set_sync(true);
         options.set_no_slowdown(true);
-        let mut result = self.rocks.write_opt(build(), &options);
+        let write = || {
+            let (batch, mut witness) = (build(), self.witness.lock());
+            // The number afterwards may be that of a hint, which is not durable.
+            let first = (!batch.is_empty()).then(|| self.rocks.latest_sequence_number() + 1);
+            self.rocks.write_opt(batch, &options).map(|()| first.into_iter().for_each(|it| witness.note_write(it)))
+        };
+        let mut result = write();
         while let Err(error) = &result
             && error.as_ref().contains(WRITES_STOPPED)
         {
@@ -262,7 +271,7 @@ impl Db {
                 break;
             }
             std::thread::sleep(STOPPED_PAUSE);
-            result = self.rocks.write_opt(build(), &options);
+            result = write();
         }
         result
     }

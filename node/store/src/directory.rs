@@ -1,5 +1,7 @@
 //! The names of the files in a store's directory, and the empty files that mark its state.
 
+pub(crate) mod witness;
+
 use std::fs::File;
 use std::path::{Path, PathBuf};
 

@@ -62,6 +62,7 @@ impl Db {
         runs.iter().for_each(|run| run.remove(&view, &mut batch));
         drop(view);
         let files = self.remove_parts(files.into_iter(), &mut batch);
+        segments.iter().for_each(|segment| self.witness.lock().forget(*segment));
         self.write_segments(Change::Rewrite, segments.iter().copied(), &|| WriteBatch::from_data(batch.data()))?;
         for segment in &segments {
             self.tail_times.forget(segment, 0..u32::MAX);

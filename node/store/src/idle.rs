@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use rocksdb::{BottommostLevelCompaction, CompactOptions};
 
 use crate::db::Db;
-use crate::directory::DATABASE;
+use crate::directory::witness::logs;
 use crate::error::WriteError;
 use crate::keys::Family;
 
@@ -38,15 +38,15 @@ impl Db {
         Ok(())
     }
 
-    /// Writes all buffers to disk, and removes the deleted entries of small families. Does nothing if that would free little,
-    /// or if the disk has failed or is nearly full.
+    /// Writes all buffers to disk, so that the next start needs no write-ahead log. Removes the deleted entries of small
+    /// families, unless that would free little. Does nothing if the disk has failed or is nearly full.
     pub(crate) fn shrink_before_stop(&self) -> Result<(), WriteError> {
         let bytes = self.log_bytes() + self.file_bytes(Family::Tail);
-        if bytes < STOP_BYTES_MIN || self.disk.failure().is_some() || !self.disk.may_use_reserve(bytes) {
+        if self.disk.failure().is_some() || !self.disk.may_use_reserve(self.log_bytes()) {
             return Ok(());
         }
         self.flush()?;
-        for family in [Family::Tail, Family::Ledger] {
+        for family in [Family::Tail, Family::Ledger].into_iter().filter(|_| bytes >= STOP_BYTES_MIN) {
             let bytes = self.file_bytes(family);
             if bytes <= STOP_COMPACTION_BYTES_MAX && self.disk.may_use_reserve(bytes) {
                 self.compact(family);
@@ -80,9 +80,16 @@ impl Db {
 
     /// Returns the size of the write-ahead log, from a list of all files. Files that cannot be read count as empty.
     pub(crate) fn log_bytes(&self) -> u64 {
-        let files = std::fs::read_dir(self.path.join(DATABASE)).into_iter().flatten().flatten();
-        let logs = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
-        logs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
+        logs(&self.path).iter().filter_map(|log| log.metadata().ok()).map(|metadata| metadata.len()).sum()
+    }
+
+    /// Makes the witness durable. After a failure, it only knows less at the next start.
+    pub(crate) fn sync_witness(&self) {
+        let mut witness = self.witness.lock();
+        witness.sync();
+        let unsynced = witness.take_unsynced();
+        drop(witness);
+        unsynced.inspect(|file| _ = file.sync_data());
     }
 }
 
@@ -94,7 +101,7 @@ const LOG_BYTES_MIN: u64 = 4 << 20;
 const WASTE_BYTES_MIN: u64 = 4 << 20;
 /// A large tail, as on a forwarder, is rewritten only if that may free one of this many parts.
 const WASTE_PARTS: u64 = 4;
-/// A smaller write-ahead log and tail are not worth delaying a stop.
+/// A smaller write-ahead log and tail are not worth a compaction before a stop.
 const STOP_BYTES_MIN: u64 = 256 << 10;
 /// Maximum size of a family that is compacted before a stop. This takes about a second.
 const STOP_COMPACTION_BYTES_MAX: u64 = 128 << 20;

@@ -7,10 +7,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use logmesh_base::format::DiskFormat;
 use parking_lot::{FairMutex, Mutex};
-use rocksdb::{Cache, DB};
+use rocksdb::{Cache, DB, Options};
 
 use crate::catalog::Catalog;
 use crate::db::Db;
+use crate::directory::witness::Witness;
 use crate::directory::{CURRENT, DAMAGED, DATABASE, LOCK, LOSS, mark, remove_mark, staging};
 use crate::disk::DiskGauge;
 use crate::error::{OpenError, is_damage};
@@ -20,7 +21,7 @@ use crate::known_indexes::KnownIndexes;
 use crate::options::{database_options, families, family_options};
 use crate::readers::Readers;
 use crate::rebuild_ledger::rebuild_ledger;
-use crate::recover::{Recovered, check_files, recover};
+use crate::recover::{Recovered, check_files, compare, recover};
 use crate::salvage::{self, Salvage};
 use crate::settings::Settings;
 use crate::stats::Counters;
@@ -41,6 +42,7 @@ pub(crate) fn open(path: &Path, settings: Settings) -> Result<(Db, File, Recover
     if !path.join(LOSS).exists() {
         vital::discard_if_bypassed(path).map_err(failed)?;
     }
+    check_logs(path).map_err(failed)?;
     let cache = Cache::new_lru_cache(settings.block_cache_bytes);
     if !is_damaged(path) {
         match open_database(path, &settings, &cache, format) {
@@ -57,6 +59,21 @@ pub(crate) fn open(path: &Path, settings: Settings) -> Result<(Db, File, Recover
     Ok((db, lock, recovered))
 }
 
+/// Marks the database as damaged if RocksDB would silently open an earlier state, and delete the later files.
+fn check_logs(path: &Path) -> std::io::Result<()> {
+    let witness = Witness::read(path)?;
+    if witness.has_short_manifest() {
+        tracing::error!("the manifest of the database has lost its end");
+        // The salvage must not prefer the earlier state.
+        return remove_mark(&path.join(DATABASE), CURRENT);
+    }
+    if witness.has_damaged_log()? {
+        tracing::error!("the write-ahead log of the database lacks a part");
+        return mark(path, DAMAGED);
+    }
+    Ok(())
+}
+
 /// Opens the database and reads the ledger. Marks the database if it is damaged.
 fn open_database(
     path: &Path,
@@ -65,22 +82,12 @@ fn open_database(
     format: DiskFormat,
 ) -> Result<(Db, Recovered), OpenError> {
     let failed = |source| OpenError::Directory { path: path.to_owned(), source };
-    let staging = staging(path);
-    if staging.exists() {
-        std::fs::remove_dir_all(&staging).map_err(failed)?;
+    let (options, witness) = (database_options(settings), Witness::read(path).map_err(failed)?);
+    let rocks = open_rocks(path, settings, cache, &options)?;
+    if witness.is_ahead_of(rocks.latest_sequence_number()) && !path.join(LOSS).exists() {
+        tracing::error!("the database lacks its last writes; its write-ahead log was removed or shortened");
+        mark(path, LOSS).map_err(failed)?;
     }
-    std::fs::create_dir_all(&staging).map_err(failed)?;
-    let options = database_options(settings);
-    let opened = DB::open_cf_descriptors(&options, path.join(DATABASE), families(settings, cache));
-    let rocks = opened.map_err(|source| {
-        if is_damage(&source)
-            && let Err(error) = mark(path, DAMAGED)
-        {
-            return failed(error);
-        }
-        OpenError::Storage { path: path.to_owned(), source }
-    })?;
-    vital::note_opened(path, settings);
     let started = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos() as u64);
     let db = Db {
         rocks,
@@ -116,6 +123,7 @@ fn open_database(
         copying: Mutex::new(()),
         filing: Default::default(),
         marks: Mutex::default(),
+        witness: FairMutex::new(witness),
     };
     let unread = |source| OpenError::Ledger { path: path.to_owned(), source };
     check_files(&db).map_err(unread)?;
@@ -132,7 +140,28 @@ fn open_database(
     vital::refresh(&db).map_err(unread)?;
     let segments = recover(&db).map_err(unread)?;
     tracing::info!(path = %path.display(), segments = segments.len(), "store opened");
-    Ok((db, Recovered { segments, has_lost_data }))
+    let recovered = compare(&db, segments, has_lost_data);
+    Ok((db, recovered))
+}
+
+fn open_rocks(path: &Path, settings: &Settings, cache: &Cache, options: &Options) -> Result<DB, OpenError> {
+    let failed = |source| OpenError::Directory { path: path.to_owned(), source };
+    let staging = staging(path);
+    if staging.exists() {
+        std::fs::remove_dir_all(&staging).map_err(failed)?;
+    }
+    std::fs::create_dir_all(&staging).map_err(failed)?;
+    let opened = DB::open_cf_descriptors(options, path.join(DATABASE), families(settings, cache));
+    let rocks = opened.map_err(|source| {
+        if is_damage(&source)
+            && let Err(error) = mark(path, DAMAGED)
+        {
+            return failed(error);
+        }
+        OpenError::Storage { path: path.to_owned(), source }
+    })?;
+    vital::note_opened(path, settings);
+    Ok(rocks)
 }
 
 /// Returns whether the database is marked as damaged, or lacks `CURRENT`. Without that file, RocksDB would create an

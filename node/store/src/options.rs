@@ -15,6 +15,8 @@ pub(crate) fn database_options(settings: &Settings) -> Options {
     // Accept an incomplete record at the end of the write-ahead log. A crash can cause it, and the record was never
     // acknowledged.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
+    // Only the newest file of the log may end in this way. The witness knows how far that one must reach.
+    options.set_track_and_verify_wals_in_manifest(true);
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     options.set_max_total_wal_size(settings.wal_bytes_max);

@@ -1,9 +1,10 @@
 //! Determines what a store contains when it is opened.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use logmesh_base::segment::SegmentId;
+use logmesh_base::seq_set::SeqSet;
 
 use crate::db::{Db, View};
 use crate::directory::DATABASE;
@@ -20,10 +21,14 @@ use crate::unsummarized::{List, Unsummarized};
 pub struct Recovered {
     /// The segments, sorted by id.
     pub segments: Vec<RecoveredSegment>,
-    /// Whether the database was damaged and has lost durable data. The store cannot tell which data, so the node must
+    /// Whether the database was damaged and may have lost durable data. The node must
     /// not claim to have everything that it wrote earlier. Stays true until
     /// [`Store::forget_loss`](crate::Store::forget_loss), even after a restart.
     pub has_lost_data: bool,
+    /// The batches that are known to be among this data.
+    pub lost: BTreeMap<SegmentId, SeqSet>,
+    /// Whether the store would know them. It does not if it is new, or if an older release has written it.
+    pub is_witnessed: bool,
 }
 
 /// Returns all segments, from their summaries as far as possible.
@@ -47,6 +52,20 @@ pub(crate) fn recover(db: &Db) -> Result<Vec<RecoveredSegment>, ReadError> {
     }
     segments.retain(|found| !found.held.is_empty());
     Ok(segments)
+}
+
+/// Compares the `segments` of a start with the witness, which then begins the new run.
+pub(crate) fn compare(db: &Db, segments: Vec<RecoveredSegment>, has_lost_data: bool) -> Recovered {
+    let mut witness = db.witness.lock();
+    let mut lost = if has_lost_data { witness.batches() } else { BTreeMap::new() };
+    for found in &segments {
+        lost.entry(found.segment).and_modify(|seqs| *seqs = seqs.difference(&found.held));
+    }
+    lost.retain(|_, seqs| !seqs.is_empty());
+    // A crash can make the next start repeat this one, so the lost batches stay in the witness.
+    let held = segments.iter().map(|found| (&found.segment, &found.held));
+    witness.begin(db.rocks.latest_sequence_number(), lost.iter().chain(held));
+    Recovered { segments, has_lost_data, lost, is_witnessed: witness.has_existed }
 }
 
 pub(crate) fn read_ledger(view: &View<'_>) -> Result<Vec<RecoveredSegment>, ReadError> {

@@ -225,7 +225,9 @@ impl Db {
             let seqs = same.iter().fold(SeqSet::new(), |seqs, extent| seqs.union(&extent.id().seqs()));
             self.forget_check_of(&same[0].id().segment, &seqs, &mut batch);
         }
-        Ok(self.write_segments(Change::Rewrite, segments.iter().copied(), &|| WriteBatch::from_data(batch.data()))?)
+        self.write_segments(Change::Rewrite, segments.iter().copied(), &|| WriteBatch::from_data(batch.data()))?;
+        self.witness.lock().note_batches(extents.iter().map(Verified::id).map(|id| (id.segment, id.from..id.to)));
+        Ok(())
     }
 }
 

@@ -200,6 +200,7 @@ impl Change {
         }
         let change = if may_erase { Rewrite } else { Move };
         db.write_segments(change, std::iter::once(self.id.segment), &|| WriteBatch::from_data(batch.data()))?;
+        db.witness.lock().note_batches(std::iter::once((self.id.segment, self.id.from..self.id.to)));
         db.tail_times.forget(&self.id.segment, self.id.from..self.id.to);
         drop(view);
         db.retire(replaced);

@@ -349,7 +349,7 @@ impl Store {
         Ok(settings)
     }
 
-    /// Clears [`Recovered::has_lost_data`] for later starts. Call this after deleting the saved state in which the node
+    /// Clears [`Recovered::has_lost_data`] for later starts. Call this after replacing the saved state in which the node
     /// claims to have all its data.
     pub fn forget_loss(&self) -> Result<(), std::io::Error> {
         remove_mark(&self.db().path, LOSS)
@@ -378,6 +378,7 @@ impl Store {
     /// Saves disk space and files: frees the space of dropped extents, merges the files of small extents, and shrinks the
     /// write-ahead log of an idle store. Call this regularly, several times a minute.
     pub fn tidy(&self) -> Result<(), WriteError> {
+        self.db().sync_witness();
         self.db().catalog.tidy();
         self.db().foreign_catalog.tidy();
         self.db().known_extents.tidy();
@@ -406,11 +407,13 @@ impl Store {
         self.db().index(quiet)
     }
 
-    /// Saves summaries, and frees the space of the write-ahead log and of sealed batches, as far as that is quick.
+    /// Saves summaries, empties the write-ahead log, and frees the space of sealed batches as far as that is quick.
     /// Call this before a clean stop.
     pub fn shrink(&self) -> Result<(), WriteError> {
-        self.summarize(std::time::Duration::ZERO)?;
-        self.db().shrink_before_stop()
+        let summarized = self.summarize(std::time::Duration::ZERO);
+        let shrunk = self.db().shrink_before_stop();
+        self.db().sync_witness();
+        summarized.and(shrunk)
     }
 
     /// Returns the state of the disk.

@@ -162,6 +162,7 @@ impl<'a> Group<'a> {
         }
         let segments = self.new.iter().map(|packed| packed.segment);
         db.write_segments(Change::Append, segments, &build)?;
+        db.witness.lock().note_batches(self.new.iter().map(|it| (it.segment, it.seq..it.seq.saturating_add(1))));
         Counters::add(&db.counters.commit_groups, 1);
         for packed in &self.new {
             Counters::add(&db.counters.batches, 1);

@@ -184,10 +184,13 @@ impl Outbox {
         self.segments.values_mut().for_each(|segment| segment.resting = SeqSet::new());
     }
 
-    /// Counts damaged batches as lost, and never sends them.
+    /// Counts damaged batches as lost, and never sends them. Leaves out those that members have, or that are counted.
     pub fn give_up(&mut self, batches: &Batches) {
-        batches.iter().for_each(|(id, seqs)| self.lose(*id, seqs.len()));
-        self.take(batches);
+        let unsent =
+            |(id, seqs): (&SegmentId, &SeqSet)| Some((*id, seqs.difference(&self.segments.get(id)?.marks.sent)));
+        let unsent = Batches::from_iter(batches.iter().filter_map(unsent).filter(|(_, seqs)| !seqs.is_empty()));
+        unsent.iter().for_each(|(id, seqs)| self.lose(*id, seqs.len()));
+        self.take(&unsent);
     }
 
     /// Returns the confirmed segments that are `expired`, and the oldest ones without which the rest fits into the budget.
@@ -262,7 +265,8 @@ impl Outbox {
         }
     }
 
-    fn note_loss(&mut self, range: TimeRange, batches: u64) {
+    /// Notes that records of this time will never reach members.
+    pub fn note_loss(&mut self, range: TimeRange, batches: u64) {
         (self.lost, self.common.lost) = (self.lost + batches, Some(hull(range, self.common.lost)));
         self.unsaved.get_or_insert_default();
     }

@@ -34,6 +34,8 @@ pub enum Doubt {
     DamagedCopy,
     /// Entries that were sent twice may have double weight in an estimate: patterns, percentiles or a sample.
     DoubleWeight,
+    /// Lines of the range have vanished from a member's host before it has collected them.
+    Uncollected,
 }
 
 /// A statement that rests on an answer.
@@ -60,7 +62,7 @@ impl Doubt {
             Self::RecentForwarder => [false, false, true, false],
             Self::OwnHost => [false, false, true, true],
             // These lines never arrive, so neither an alert nor an export gains from waiting.
-            Self::Sampled | Self::Dropped | Self::Evicted => [false, false, false, true],
+            Self::Sampled | Self::Dropped | Self::Evicted | Self::Uncollected => [false, false, false, true],
             Self::Shortened | Self::DamagedCopy | Self::DoubleWeight => [false, false, false, false],
         };
         match claim {
@@ -87,6 +89,7 @@ impl Doubt {
             Self::Shortened => "shortened",
             Self::DamagedCopy => "damaged_copy",
             Self::DoubleWeight => "double_weight",
+            Self::Uncollected => "uncollected",
         }
     }
 }

@@ -197,6 +197,8 @@ pub enum Input {
     Configure(MeshSettings),
     /// An operator removes a lost member.
     Forget(NodeId),
+    /// An operator gives up the [lost batches](super::Replica::lost) of this node.
+    AcceptLoss,
     /// The operator wants this node to take over the place of a lost node.
     Replace(NodeId),
     /// An operator removes this node from the mesh. The node serves its data until other nodes have all copies of it.

@@ -86,6 +86,26 @@ impl Recovered {
         State::decode(state).is_ok_and(|state| state.mine.is_some() && state.rows.len() <= 1)
     }
 
+    /// Returns the saved state of a node whose store has lost data, such as these batches. The node claims nothing any more.
+    /// The batches count as quarantined, so it seeks them, and answers that lack them are incomplete.
+    pub fn state_after_loss(state: &[u8], mut lost: BTreeMap<SegmentId, SeqSet>) -> Vec<u8> {
+        for (segment, seqs) in State::decode(state).unwrap_or_default().quarantined {
+            let all = lost.entry(segment).or_default();
+            *all = all.union(&seqs);
+        }
+        if lost.is_empty() {
+            return Vec::new();
+        }
+        let newest = lost.iter().skip(lost.len().saturating_sub(LOST_SEGMENTS_MAX));
+        let quarantined = newest.map(|(segment, seqs)| (*segment, seqs)).collect();
+        Kept { mine: None, table: &MemberTable::new(), heads: Vec::new(), quarantined, is_unheard: false }.encode()
+    }
+
+    /// Tells whether the saved state knows of no earlier start.
+    pub fn is_new(&self) -> bool {
+        State::decode(&self.state).is_ok_and(|state| state.mine.is_none())
+    }
+
     /// Tells whether the node `id` had left the mesh on an operator's word before it was stopped.
     pub fn has_left(&self, id: NodeId) -> bool {
         self.row(id).is_some_and(|mine| mine.has_left())
@@ -118,6 +138,8 @@ impl State {
 }
 
 const VERSION: u8 = 2;
+/// Maximum segments of a loss, so that the state fits into a setting. The oldest ones are left out.
+const LOST_SEGMENTS_MAX: usize = 100_000;
 
 #[cfg(test)]
 mod tests {

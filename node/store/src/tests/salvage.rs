@@ -32,7 +32,7 @@ fn check(extent_file_bytes_min: usize, damage: impl FnOnce(&World) -> Vec<PathBu
     let files = damage(&world);
     assert!(!files.is_empty(), "nothing to damage");
     let opened = world.reopen_after(|| files.iter().for_each(|file| spoil(file)));
-    let (world, Recovered { segments, has_lost_data }) = reopen_if_failed(opened);
+    let (world, Recovered { segments, has_lost_data, .. }) = reopen_if_failed(opened);
     assert!(has_lost_data, "the node must not vouch for what it wrote");
     let store = world.directory.path().join("store");
     let kept =
@@ -144,6 +144,44 @@ fn a_missing_current_file_loses_nothing() {
     assert_eq!(recovered.segments[0].held, SeqSet::from_range(0..16));
     assert_eq!(world.store.setting("kept").unwrap().as_deref(), Some(&b"value"[..]));
     assert_eq!(world.store.verify(&segment(0)).unwrap(), Verified::default());
+}
+
+#[test]
+fn each_lost_part_of_the_write_ahead_log_is_noticed_with_its_batches() {
+    let zero = |log: &Path| File::options().write(true).open(log).unwrap().write_all_at(&[0; 512], 0).unwrap();
+    let shorten = |log: &Path| {
+        File::options().write(true).open(log).unwrap().set_len(log.metadata().unwrap().len() - 1).unwrap();
+    };
+    for (number, damage) in [zero, shorten, |log: &Path| fs::remove_file(log).unwrap()].into_iter().enumerate() {
+        // The flush of one family begins a second file, and the others still need the first.
+        for (file, lost) in [(0, 16), (1, 17)] {
+            let (world, _) = world(0);
+            world.store.put_setting("other", b"value").unwrap();
+            world.append(&segment(0), 16, &[BatchRows::plain(16, 800, 40)]);
+            world.store.db().rocks.flush_cf(world.store.db().family(Family::Settings)).unwrap();
+            world.append(&segment(0), 17, &[BatchRows::plain(17, 850, 40)]);
+            let logs = crate::directory::witness::logs(&world.directory.path().join("store"));
+            let (world, recovered) = world.reopen_after(|| damage(&logs[logs.len() - 2 + file]));
+            let expected = [(segment(0), SeqSet::from_range(lost..lost + 1))].into();
+            assert!(recovered.has_lost_data && recovered.lost == expected, "{number} {file}: {recovered:?}");
+            let (world, recovered) = world.reopen();
+            assert_eq!(recovered.lost, expected, "it is not saved yet");
+            world.store.forget_loss().unwrap();
+            assert!(!world.reopen().1.has_lost_data);
+        }
+    }
+}
+
+#[test]
+fn a_dropped_segment_is_not_lost() {
+    let (world, _) = world(0);
+    world.append(&segment(1), 0, &[BatchRows::plain(0, 0, 0)]);
+    world.store.begin_drop(&segment(0));
+    world.store.drop_segment(&segment(0)).unwrap();
+    world.append(&segment(2), 5, &[BatchRows::plain(0, 0, 0)]);
+    let database = database(&world);
+    let (_, recovered) = world.reopen_after(|| fs::remove_dir_all(database).unwrap());
+    assert_eq!(recovered.lost, [(segment(1), SeqSet::from_range(0..1)), (segment(2), SeqSet::from_range(5..6))].into());
 }
 
 #[test]
