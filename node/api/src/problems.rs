@@ -109,3 +109,6 @@ pub const DELETE_NOW: &str = "To delete old logs at once, shorten the retention 
 /// The problem of a node whose [`Balance`](super::status::Balance) is stuck.
 pub const NEARLY_FULL: &str =
     "this node's disk is nearly full, and it cannot move more data to other nodes; add a host or free some space";
+/// The problem of a node that [has lost its store](super::status::Repair::has_lost_store).
+pub const EMPTIED: &str = "this node has lost its store, and cannot tell which records and settings it had; restore a backup if \
+    you have one, and then run `logmesh forget --damaged`";

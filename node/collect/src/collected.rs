@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_base::codec;
-use logmesh_base::time::Timestamp;
+use logmesh_base::time::{TimeRange, Timestamp};
 use logmesh_ingest::records::Records;
 use logmesh_ingest::{Accepted, BodyError, Limits};
 use serde::Serialize;
@@ -23,6 +23,8 @@ pub struct Collected {
     pub has_more: bool,
     /// The namespace that is the tenant of a part. Empty for `collect.tenant`.
     pub namespace: String,
+    /// The time of the lines of a part that will never be stored. Answers must learn of it before the part is stored.
+    pub lost: Option<TimeRange>,
     pub(crate) records: Vec<Record>,
     bytes: usize,
     /// The parts of namespaces.
@@ -103,6 +105,11 @@ impl Collected {
         let pairs = record.metadata.iter().chain(own_labels).map(|(name, value)| name.len() + value.len());
         self.bytes += size_of::<Record>() + record.line.len() + pairs.sum::<usize>();
         self.records.push(record);
+    }
+
+    pub(crate) fn note_loss(&mut self, range: TimeRange) {
+        let known = self.lost.unwrap_or(range);
+        self.lost = Some(TimeRange { start: known.start.min(range.start), end: known.end.max(range.end) });
     }
 
     pub(crate) fn put_position(&mut self, key: String, position: &impl Serialize) {

@@ -8,6 +8,7 @@ mod gaps;
 pub(crate) mod inherited;
 mod lines;
 mod listing;
+mod losses;
 mod position;
 mod reader;
 mod rewriting;
@@ -22,15 +23,18 @@ use logmesh_base::time::Timestamp;
 use tracing::warn;
 
 pub(crate) use self::descriptors::Descriptors;
+pub use self::gaps::BLOCKED_KEY;
 use self::gaps::{Note, Pause, note_key};
 use self::listing::{Directories, Kind, describe};
+use self::losses::{Loss, unread_from};
 use self::position::{Position, Stamp};
 use self::reader::{Context, Reader, State};
 use self::rewriting::{Earlier, Sequel};
 use crate::access::Access;
 use crate::collected::{Collected, OwnLimit, POLL_BYTES, POSITION_VERSION};
+use crate::containers::PodLog;
 use crate::job::Job;
-use crate::pods::Pods;
+use crate::pods::{Pods, Verdict};
 use crate::settings::{Format, Start};
 use crate::sources::Sources;
 use crate::status::SourceStatus;
@@ -97,6 +101,8 @@ struct Known {
     missed_since: Option<Timestamp>,
     /// Whether the container of the file has ended. This is known only during a stop.
     has_ended: bool,
+    /// Whether the file was truncated while the node could store nothing, and may have had lines that no check has seen.
+    is_truncated_blindly: bool,
     note: Note,
     gone_since: Option<Timestamp>,
     behind_since: Option<Timestamp>,
@@ -118,6 +124,11 @@ impl Files {
         let mut known: BTreeMap<u64, Known> = positions.iter().filter_map(restore).collect();
         pods.iter().for_each(|pods| pods.restore(positions));
         let pause = Pause::restore(settings, &mut known, positions);
+        // Only the file of a pod that the API server has reported gets labels.
+        let labelled = known.values().filter(|file| !file.note.labels.is_empty() && file.format(&jobs) == Format::Cri);
+        for log in labelled.filter_map(|file| PodLog::parse(&file.position.log)) {
+            pods.iter().for_each(|pods| pods.recall(&log));
+        }
         Self {
             access: Access::new(&host.data),
             statuses: jobs.iter().map(|job| SourceStatus { name: job.name.clone(), ..Default::default() }).collect(),
@@ -161,13 +172,17 @@ impl Files {
                 break;
             }
             if self.take_over(now, id) && self.resume(now, id) {
-                self.read(now, id, collected);
+                let from = unread_from(&self.known[&id].position);
+                let loss = self.read(now, id, collected);
+                loss.into_iter().for_each(|loss| self.report_loss((id, loss), (from, now), now, collected));
             }
         }
         if between(self.saved_at, now) >= SAVE_INTERVAL {
             self.saved_at = now;
             self.changed.extend(self.known.iter().filter(|(_, file)| file.reader.is_some()).map(|(id, _)| id));
         }
+        self.limit_deleted(|reader| reader.verdict == Verdict::Pending);
+        self.report_unread(now, collected);
         self.report_gaps(now, collected);
         for id in std::mem::take(&mut self.changed) {
             let file = self.known.get(&id);
@@ -201,7 +216,7 @@ impl Files {
     pub(crate) fn handle_stored(&mut self) {
         for file in self.known.values_mut().filter(|file| !file.is_held(&self.jobs, &self.tenants)) {
             file.storing_bytes = 0;
-            file.behind_since = file.behind_since.filter(|_| file.lag_bytes() > 0);
+            file.behind_since = file.behind_since.filter(|_| file.lag_bytes() > 0 || file.is_losing());
         }
     }
 
@@ -214,8 +229,17 @@ impl Files {
     /// Opens new files, and closes deleted ones beyond their limit, because these may be the reason for a full disk.
     pub(crate) fn handle_blocked(&mut self, now: Timestamp) {
         self.check(now);
+        for file in self.known.values_mut().filter(|file| file.state() == Some(State::Truncated)) {
+            file.is_truncated_blindly = true;
+            file.behind_since.get_or_insert(now);
+        }
+        self.limit_deleted(|_| true);
+    }
+
+    /// Closes the deleted files beyond their limit, among those that cannot be read now.
+    fn limit_deleted(&mut self, is_waiting: fn(&Reader) -> bool) {
         let mut held_bytes = 0;
-        let is_deleted = |file: &&mut Known| file.reader.as_ref().is_some_and(|reader| reader.is_deleted);
+        let is_deleted = |file: &&mut Known| file.reader.as_ref().is_some_and(|it| it.is_deleted && is_waiting(it));
         for file in self.known.values_mut().rev().filter(is_deleted) {
             held_bytes += file.position.stamp.bytes;
             if held_bytes > DELETED_BYTES_MAX || file.position.unread_bytes == 0 {
@@ -249,7 +273,8 @@ impl Files {
             let is_used = status.files > Some(0) || status.records > 0 || status.gaps > 0;
             let pods = self.pods.as_ref().filter(|_| is_used && job.format == Format::Cri);
             if let Some(problem) = pods.filter(|_| status.problem.is_none()).and_then(|pods| pods.problem()) {
-                (status.problem, status.reads_all) = (Some(problem), true);
+                let mut readers = self.known.values().filter_map(|file| file.reader.as_ref());
+                (status.problem, status.reads_all) = (Some(problem), readers.all(|it| it.verdict != Verdict::Pending));
             }
             (is_used || !job.is_built_in || status.problem.is_some()).then_some(status)
         })
@@ -282,9 +307,9 @@ impl Files {
         }
     }
 
-    fn read(&mut self, now: Timestamp, id: u64, collected: &mut Collected) {
-        let Some(file) = self.known.get_mut(&id) else { return };
-        let (Some(reader), Some(job)) = (&mut file.reader, file.job) else { return };
+    fn read(&mut self, now: Timestamp, id: u64, collected: &mut Collected) -> Option<Loss> {
+        let file = self.known.get_mut(&id)?;
+        let (reader, job) = (file.reader.as_mut()?, file.job?);
         let (position, status) = (&mut file.position, &mut self.statuses[job]);
         let (offsets, unread_bytes) = (position.offsets, position.unread_bytes);
         let (job, access, pods) = (&self.jobs[job], &self.access, self.pods.as_ref());
@@ -296,8 +321,9 @@ impl Files {
         if (offsets, unread_bytes) != (position.offsets, position.unread_bytes) {
             self.changed.insert(id);
         }
+        let loss = reader.take_loss();
         match (outcome, reader.state) {
-            (Ok(()), State::Behind | State::AtEnd) => return,
+            (Ok(()), State::Behind | State::AtEnd) => return loss,
             (Ok(()), State::Done) => {
                 file.damage = reader.damage().filter(|_| position.unread_bytes == 0).map(str::to_owned);
                 self.must_scan |= file.kind.is_none();
@@ -314,6 +340,7 @@ impl Files {
             self.changed.insert(id);
         }
         file.reader = None;
+        loss
     }
 
     /// Moves unfinished lines to a container's new file, because runtimes can rotate between the fragments of a line.
@@ -364,7 +391,7 @@ impl Files {
         let reader = file.reader.as_mut().expect("the file is open");
         match reader.resume(job, now, &mut file.position, Earlier { position: &earlier.position, is_recent }) {
             Ok(Sequel::ContinuesAt(_)) => {
-                (earlier.missed_since, earlier.position.unread_bytes) = (None, 0);
+                (earlier.missed_since, earlier.position.unread_bytes, earlier.is_truncated_blindly) = (None, 0, false);
                 if earlier.reader.is_none() {
                     // The next version of the file can get this inode, and must not continue at the older position.
                     earlier.position.stamp.inode = NO_INODE;
@@ -390,6 +417,7 @@ impl Known {
             damage: None,
             missed_since: None,
             has_ended: false,
+            is_truncated_blindly: false,
             note: Note::default(),
             gone_since: None,
             behind_since: None,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
-use logmesh_base::time::Timestamp;
+use logmesh_base::time::{TimeRange, Timestamp};
 use logmesh_ingest::text::read_file;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -24,6 +24,7 @@ pub(crate) use self::rights::denied;
 use crate::collected::{
     Collected, Labels, OWN_NAME, OwnLimit, POLL_BYTES, POSITION_VERSION, Record, decode_position, labels_of,
 };
+use crate::gap::report;
 use crate::settings::{Settings, SettingsError, SourceKind, Start};
 use crate::stages::{Compile, Stages};
 use crate::status::SourceStatus;
@@ -214,11 +215,11 @@ impl Journal {
 
     fn on_entry(&mut self, now: Timestamp, mut entry: Entry, collected: &mut Collected) {
         let Some(cursor) = entry.fields.remove("__CURSOR") else { return };
-        if !self.advance(cursor) {
-            return;
-        }
         let micros = entry.field("__REALTIME_TIMESTAMP").parse::<i64>().ok();
         let written = micros.map_or(now, |micros| Timestamp::from_nanos(micros.saturating_mul(1000)));
+        if !self.advance(cursor, (written, now), collected) {
+            return;
+        }
         self.behind_since = Some(written);
         self.status.records += 1;
         if entry.field("_COMM") == OWN_NAME && !self.own.admits(written) {
@@ -227,7 +228,7 @@ impl Journal {
         }
         let line = entry.fields.remove("MESSAGE").unwrap_or_default();
         let app = entry.fields.get("SYSLOG_IDENTIFIER").map_or(entry.field("_COMM"), String::as_str);
-        let mut labels = labels_of([("job", "systemd-journal"), ("unit", unit(&entry)), ("app", app)]);
+        let mut labels = labels_of([("job", JOB), ("unit", unit(&entry)), ("app", app)]);
         labels.extend(self.labels.clone());
         let (labels, is_cut, mut time) = (Arc::new(labels), entry.is_cut, Some(written));
         let mut record = Record { labels, time: written, line, is_cut, metadata: metadata(entry) };
@@ -239,8 +240,8 @@ impl Journal {
         collected.push(record);
     }
 
-    /// Moves the position to an entry, and counts a gap before it. Returns false if the entry was read before.
-    fn advance(&mut self, cursor: String) -> bool {
+    /// Moves the position to an entry, and reports a gap before it. Returns false if the entry was read before.
+    fn advance(&mut self, cursor: String, (written, now): (Timestamp, Timestamp), collected: &mut Collected) -> bool {
         let is_first = std::mem::take(&mut self.is_at_cursor);
         let last = self.position.cursor.as_deref();
         if last.is_some_and(|last| is_same_entry(last, &cursor)) {
@@ -251,6 +252,16 @@ impl Journal {
         // The numbers of unreadable entries are missing, too.
         let last = last.filter(|_| !self.is_in_history && self.denied.is_none());
         if let Some(Gap { entries }) = last.and_then(|last| gap(last, &cursor, is_first)) {
+            let from = self.position.times.last().min(written);
+            let text = match entries {
+                0 => "journald has deleted entries that may have been unread".to_owned(),
+                _ => format!("journald has deleted {entries} unread entries"),
+            };
+            let labels = labels_of([("job", JOB)]).into_iter().chain(self.labels.clone());
+            collected.push(report(Arc::new(labels.collect()), "journal", &text, (from, written), now));
+            if entries > 0 {
+                collected.note_loss(TimeRange { start: from, end: written });
+            }
             self.status.gaps += 1;
             self.status.lost_entries = self.status.lost_entries.saturating_add(entries);
             if self.status.gaps.is_power_of_two() {
@@ -290,6 +301,7 @@ fn metadata(entry: Entry) -> Labels {
 
 const NO_MACHINE_ID: &str = "entries may be missing, because /etc/machine-id has no id; mount the file of the host or run \
                              systemd-machine-id-setup, and restart the node";
+const JOB: &str = "systemd-journal";
 const MACHINE_ID_DIGITS: usize = 32;
 pub(crate) const KEY: &str = "collect/journal";
 /// Prefixes of the fields that only repeat the time or the position of an entry.

@@ -36,6 +36,18 @@ pub(crate) struct Found {
     pub(crate) is_known: bool,
     /// Whether the pod is unknown, and the API server has not confirmed yet that it lacks the pod.
     pub(crate) is_awaited: bool,
+    pub(crate) verdict: Verdict,
+}
+
+/// What happens to the lines of a pod, apart from its exclusions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// The exclusions are known. Or the API server works and has no such pod, as for a static pod without a mirror.
+    Allowed,
+    /// They wait in their file, however long the API server takes.
+    Pending,
+    /// The pod has come and gone while the API server was out of reach, and may have been excluded.
+    Skipped,
 }
 
 #[derive(Default)]
@@ -46,13 +58,16 @@ struct Known {
     is_unsaved: bool,
     /// All pods that existed at this time have been reported.
     checked_at: Option<Timestamp>,
+    /// The time at which a request has last failed.
+    failed_at: Option<Instant>,
     problem: Option<String>,
 }
 
 struct Entry {
     pod: Arc<Pod>,
-    /// False if only the stored exclusions of an earlier run are known.
+    /// False if at most the stored exclusions of an earlier run are known.
     is_reported: bool,
+    verdict: Verdict,
     seen: Instant,
 }
 
@@ -85,22 +100,41 @@ impl Pods {
         let (stored, mut known): (BTreeMap<String, Labels>, _) = (stored.unwrap_or_default(), self.known.lock());
         for (directory, exclusions) in stored {
             let pod = Arc::new(self.unknown.with_exclusions(exclusions));
-            known.pods.entry(directory).or_insert(Entry { pod, is_reported: false, seen: Instant::now() });
+            known.pods.entry(directory).or_insert(Entry::unreported(pod));
             known.is_unsaved = true;
         }
     }
 
+    /// Notes that an earlier run has known the pod of a log, so that the restored exclusions are those of the pod.
+    pub(crate) fn recall(&self, log: &PodLog<'_>) {
+        let entry = || Entry::unreported(self.unknown.clone());
+        self.known.lock().pods.entry(log.directory.to_owned()).or_insert_with(entry);
+    }
+
     /// Returns the pod of a log that was opened at `opened_at`. Starts a check if the watch does not report it.
     pub(crate) fn find(&self, log: &PodLog<'_>, opened_at: Timestamp, now: Timestamp) -> Found {
-        let known = self.known.lock();
-        let entry = known.pods.get(log.directory).or_else(|| known.pods.get(&directory(log.namespace, log.pod, "")));
+        let mut known = self.known.lock();
+        let keys = [directory(log.namespace, log.pod, ""), log.directory.to_owned()];
+        let entry = keys.iter().filter_map(|key| known.pods.get(key)).max_by_key(|entry| entry.is_reported);
         let (is_known, waited) = (entry.is_some_and(|entry| entry.is_reported), between(opened_at, now));
-        let is_awaited = !is_known && known.checked_at < Some(opened_at) && waited < OUTAGE_WAIT;
+        let is_unchecked = known.checked_at < Some(opened_at);
+        let verdict = match entry {
+            Some(entry) => entry.verdict,
+            None if is_unchecked => Verdict::Pending,
+            None if known.failed_at.is_some_and(|at| at.elapsed() <= waited + PAUSE_MAX) => Verdict::Skipped,
+            None => Verdict::Allowed,
+        };
+        let is_awaited = !is_known && is_unchecked && (entry.is_none() || waited < OUTAGE_WAIT);
         if is_awaited && waited >= CHECK_AFTER {
             // This fails while a check runs. The next poll asks again.
             let _ = self.checks.try_send(now);
         }
-        Found { pod: entry.map_or(&self.unknown, |entry| &entry.pod).clone(), is_known, is_awaited }
+        let pod = entry.map_or(&self.unknown, |entry| &entry.pod).clone();
+        if verdict != Verdict::Pending && !is_known {
+            // The verdict holds for all logs of the pod, as long as they grow.
+            known.pods.insert(log.directory.to_owned(), Entry { verdict, ..Entry::unreported(pod.clone()) });
+        }
+        Found { pod, is_known, is_awaited, verdict }
     }
 
     /// Adds the exclusions if they have changed. They keep a pod excluded that the next run cannot learn about.
@@ -126,7 +160,9 @@ impl Watch {
             match self.follow(&known) {
                 Ok(()) => pause = PAUSE_MIN,
                 Err(error) => {
-                    known.lock().problem = Some(format!("cannot learn about new pods: {error}"));
+                    let mut known = known.lock();
+                    known.problem = Some(format!("cannot learn about new pods, so their logs wait: {error}"));
+                    known.failed_at = Some(Instant::now());
                     pause = (2 * pause).min(PAUSE_MAX);
                 }
             }
@@ -159,7 +195,10 @@ impl Watch {
             let add = |change: Result<Value, _>| change.map(|change| self.add(&known, &change["object"]["metadata"]));
             match self.request(CHECK_DURATION).and_then(|mut changes| changes.try_for_each(add)) {
                 Ok(()) => known.lock().checked_at = Some(at),
-                Err(_) => thread::sleep(PAUSE_MIN),
+                Err(_) => {
+                    known.lock().failed_at = Some(Instant::now());
+                    thread::sleep(PAUSE_MIN);
+                }
             }
         }
     }
@@ -167,12 +206,18 @@ impl Watch {
     fn add(&self, known: &Mutex<Known>, metadata: &Value) {
         let key = directory(text(&metadata["namespace"]), text(&metadata["name"]), kubelet_uid(metadata));
         let (pod, mut known) = (Arc::new(Pod::new(&self.settings, metadata)), known.lock());
-        let before = known.pods.insert(key, Entry { pod: pod.clone(), is_reported: true, seen: Instant::now() });
+        let before = known.pods.insert(key, Entry { is_reported: true, ..Entry::unreported(pod.clone()) });
         known.is_unsaved |= before.map(|entry| entry.pod.exclusions()).unwrap_or_default() != pod.exclusions();
         if known.pods.len() > PODS_MAX {
             let oldest = known.pods.values().map(|entry| entry.seen).min();
             known.forget(|entry| Some(entry.seen) == oldest);
         }
+    }
+}
+
+impl Entry {
+    fn unreported(pod: Arc<Pod>) -> Self {
+        Self { pod, is_reported: false, verdict: Verdict::Allowed, seen: Instant::now() }
     }
 }
 
@@ -195,7 +240,7 @@ const REQUEST_DURATION: Duration = Duration::from_secs(300);
 /// How long a log waits for the watch before a check begins, and the duration of the check.
 const CHECK_AFTER: Duration = Duration::from_secs(2);
 const CHECK_DURATION: Duration = Duration::from_secs(2);
-/// How long a log waits for its pod while no check succeeds. After that, it is read with a mark.
+/// How long a log whose exclusions an earlier run has stored waits for its labels while no check succeeds. After that, it is read with a mark.
 const OUTAGE_WAIT: Duration = Duration::from_secs(30);
 /// Bounds of the pause between two requests, which doubles after each failure.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

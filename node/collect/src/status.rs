@@ -56,7 +56,7 @@ pub struct SourceStatus {
     pub unread_times: u64,
     /// The reason why a part of the source cannot be read now.
     pub problem: Option<String>,
-    /// Set with a `problem` that leaves no line unread: the job has no file, or the labels of pods are unknown.
+    /// Set with a `problem` that leaves no line unread: the job has no file, or no log waits for the API server yet.
     pub reads_all: bool,
     /// The reasons why records may have been misread. They were stored nevertheless.
     pub warnings: Vec<Warning>,

@@ -28,6 +28,11 @@ impl Times {
         self.written != 0
     }
 
+    /// Returns the time after the last record, or 1970 if there is none.
+    pub(crate) fn last(&self) -> Timestamp {
+        Timestamp::from_nanos(self.next)
+    }
+
     /// Returns the time of a record with the timestamp `written` and a line of `bytes`.
     pub(crate) fn at(&mut self, written: Timestamp, bytes: usize) -> Timestamp {
         let written = written.as_nanos();

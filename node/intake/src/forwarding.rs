@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use logmesh_api::forwarding::Terms;
 use logmesh_api::hosts;
+use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::config::show_size;
 use logmesh_runtime::policies::PolicyTable;
 use parking_lot::Mutex;
@@ -46,6 +47,8 @@ pub struct Forwarding {
     progress: watch::Sender<Progress>,
     /// The problems of the node besides its delivery, by their kinds.
     pub troubles: Mutex<BTreeMap<String, String>>,
+    /// The times of lines that have vanished unread, until the job has taken them.
+    uncollected: Mutex<Vec<TimeRange>>,
     /// Wakes the job.
     stored: Notify,
     /// Number of pushes that wait for copies on members.
@@ -110,6 +113,7 @@ impl Forwarding {
             progress: watch::Sender::default(),
             stored: Notify::new(),
             troubles: Mutex::default(),
+            uncollected: Mutex::default(),
             waiting: AtomicUsize::new(0),
             ending: CancellationToken::new(),
             is_collected: AtomicBool::new(false),
@@ -148,6 +152,12 @@ impl Forwarding {
     /// Notes that records were stored.
     pub(crate) fn on_stored(&self) {
         self.stored.notify_one();
+    }
+
+    /// Notes that lines of this time have vanished unread, and waits a while until the job has saved that.
+    pub async fn note_uncollected(&self, range: TimeRange) {
+        self.uncollected.lock().push(range);
+        self.wait_for_count().await;
     }
 
     /// Waits a while until all stored records have `wanted` copies. Returns their copies: one on this host, and those on

@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use logmesh_api::explain::Explanation;
+use logmesh_api::problems::EMPTIED;
 use logmesh_logql::Plan;
 use logmesh_protocol::query::{Arrival, Completeness, Doubt, Forwarded};
+use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::config::Config;
 use logmesh_runtime::limits::{Limit, Limiter};
 use logmesh_runtime::mesh::Join;
 use logmesh_runtime::metrics::Metrics;
-use logmesh_runtime::policies::Policies;
+use logmesh_runtime::policies::{Policies, uncollected};
 use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -50,6 +52,7 @@ pub struct QueryService {
     pub(super) answers: Answers,
     pub(super) discards: Discards,
     pub(super) horizon: Mutex<Arc<Horizon>>,
+    lost_before: Mutex<Option<Timestamp>>,
 }
 
 /// The result of a query.
@@ -104,12 +107,23 @@ impl QueryService {
             answers: Answers::default(),
             discards: Discards::default(),
             horizon: Mutex::default(),
+            lost_before: Mutex::default(),
         }
     }
 
     /// Sets what answers say about forwarders.
     pub fn set_horizon(&self, horizon: Horizon) {
         *self.horizon.lock() = Arc::new(horizon);
+    }
+
+    /// Sets the time before which any record of this node may be lost.
+    pub fn set_lost_before(&self, time: Option<Timestamp>) {
+        *self.lost_before.lock() = time;
+    }
+
+    /// Returns this time.
+    pub fn lost_before(&self) -> Option<Timestamp> {
+        *self.lost_before.lock()
     }
 
     /// Returns the forwarders that are late for a query now, if there are any.
@@ -189,6 +203,12 @@ impl QueryService {
         for sentence in self.policies.retention().warnings(&scope.tenants, range) {
             results.completeness.note_doubt(Doubt::Evicted, sentence);
         }
+        if self.lost_before() > Some(range.start) {
+            results.completeness.note_doubt(Doubt::Member, EMPTIED);
+        }
+        if uncollected::concerns(&self.policies.table(), &scope.tenants, range) {
+            results.completeness.note_doubt(Doubt::Uncollected, UNCOLLECTED);
+        }
         if let Join::Unanswered(_) | Join::Refused(_) = join {
             results.completeness.note_unjoined(join.unready().unwrap_or_default());
         }
@@ -259,3 +279,6 @@ impl Cost {
         self.nodes = self.nodes.max(results.nodes);
     }
 }
+
+const UNCOLLECTED: &str =
+    "a host has lost lines of this time before they were collected; a query with `| collect_gap!=\"\"` shows which";

@@ -5,6 +5,7 @@ pub mod kinds;
 pub mod retention;
 pub mod slots;
 pub mod text_ahead;
+pub mod uncollected;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use logmesh_collect::{Collected, Collector, Host, POLL_INTERVAL, POSITION_PREFIX, Sources};
+use logmesh_collect::{BLOCKED_KEY, Collected, Collector, Host, POLL_INTERVAL, POSITION_PREFIX, Sources};
 use logmesh_ingest::Rejected;
 use logmesh_intake::forwarding::Closed;
 use logmesh_intake::{Delivery, IntakeError, Stored};
@@ -14,6 +14,7 @@ use logmesh_runtime::clock::Clock;
 use logmesh_runtime::config::Config;
 use logmesh_runtime::jobs::{Failure, Outcome};
 use logmesh_runtime::mesh::NodeState;
+use logmesh_runtime::policies::uncollected;
 use logmesh_runtime::stages;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
@@ -45,6 +46,8 @@ struct Driver {
     held: Vec<Held>,
     /// Whether nothing is stored yet, so that the positions of a predecessor can still apply.
     is_new: bool,
+    /// When records were last refused, while the store has [`BLOCKED_KEY`].
+    blocked_at: Option<Instant>,
 }
 
 /// The refused records of one tenant. They wait in memory, so that those of other tenants can pass.
@@ -119,12 +122,13 @@ impl Driver {
         ended: CancellationToken,
         holder: Option<Holder>,
     ) -> Result<Self, String> {
-        let positions =
+        let mut positions =
             app.store.settings(POSITION_PREFIX).map_err(|error| format!("cannot read the positions: {error}"))?;
         let anew = || Sources::new(&app.config.collect, &host(&app.config));
         let sources = holder.and_then(Holder::finish).map_or_else(anew, Ok);
         let collector = sources.and_then(|sources| Collector::new(sources, &positions));
         let collector = collector.map_err(|error| error.to_string())?;
+        let blocked_at = positions.remove(BLOCKED_KEY).map(|_| Instant::now());
         app.forwarding.iter().for_each(|forwarding| forwarding.deposits.handle_start(&positions));
         Ok(Self {
             app,
@@ -134,6 +138,7 @@ impl Driver {
             collector,
             held: Vec::new(),
             is_new: positions.is_empty(),
+            blocked_at,
         })
     }
 
@@ -156,13 +161,17 @@ impl Driver {
                 is_ending = false;
                 continue;
             }
-            let has_more = collected.has_more;
-            if !self.store_all(collected.into_parts().map(Arc::new)) {
+            let (has_more, parts) = (collected.has_more, Vec::from_iter(collected.into_parts().map(Arc::new)));
+            parts.iter().for_each(|part| self.announce_loss(part));
+            if !self.store_all(parts.into_iter()) {
                 return;
             }
             self.collector.handle_stored();
             self.report(None);
             if !has_more {
+                if self.blocked_at.take_if(|at| at.elapsed() > BLOCKED_FOR).is_some() {
+                    _ = self.app.store.put_setting(BLOCKED_KEY, &[]);
+                }
                 if is_ending && self.held.is_empty() {
                     handle.done.cancel();
                 }
@@ -208,6 +217,22 @@ impl Driver {
         true
     }
 
+    /// Makes answers mention the lost lines of a part. Once the part is stored, no later run would notice them.
+    fn announce_loss(&self, part: &Collected) {
+        let Some(lost) = part.lost else { return };
+        let (app, tenant, (sender, noted)) = (self.app.clone(), tenant_of(&self.app, part), mpsc::sync_channel(1));
+        let note = async move {
+            if let Some(forwarding) = &app.forwarding {
+                forwarding.note_uncollected(lost).await;
+            } else if let Err(error) = uncollected::note(&app.policies, app.node, tenant, lost).await {
+                warn!(%error, "cannot save that collected lines are lost");
+            }
+            sender.send(()).is_ok()
+        };
+        self.tasks.spawn_on(note, &self.runtime);
+        _ = noted.recv();
+    }
+
     fn is_running(&self) -> bool {
         *self.app.state.borrow() != NodeState::Stopping && !self.ended.is_cancelled()
     }
@@ -249,6 +274,10 @@ impl Driver {
                 return true;
             }
             self.collector.handle_blocked(Clock::timestamp());
+            // The reserve of a full disk takes a single setting.
+            if self.blocked_at.replace(Instant::now()).is_none() {
+                _ = self.app.store.put_setting(BLOCKED_KEY, &[1]);
+            }
             if self.may_hold(&error) {
                 let reason = format!("in the tenant {}: {error}", tenant_of(&self.app, collected));
                 self.held.push(Held { part: collected.clone(), reason, until: Instant::now() + pause });
@@ -347,6 +376,8 @@ async fn deliver(app: &App, collected: Arc<Collected>) -> Result<Stored, IntakeE
 const FINISH_MAX: Duration = Duration::from_secs(5);
 /// The same for a member that stays, whose next start continues at its positions.
 const LAST_READ_MAX: Duration = Duration::from_secs(2);
+/// How long the mark of a refusal stays. After a start, the collector needs 20 seconds to give up a file.
+const BLOCKED_FOR: Duration = Duration::from_secs(60);
 /// Maximum size of the held records. Beyond it, all tenants wait for the next one that is refused.
 const HELD_BYTES_MAX: usize = 64 << 20;
 /// Maximum time between two attempts to store the same records, and between two looks for new files meanwhile.

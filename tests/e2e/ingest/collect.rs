@@ -1,5 +1,6 @@
 //! `logmesh run --collect` with real writers. The tests print their tables with `--nocapture`.
 
+mod gaps;
 pub(crate) mod host;
 pub(crate) mod journal;
 mod kubernetes;

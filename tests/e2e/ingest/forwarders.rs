@@ -1,7 +1,7 @@
 //! Forwarders: nodes without the mesh secret, which send their logs to members.
 
 mod commands;
-mod delivery;
+pub(crate) mod delivery;
 pub(crate) mod harness;
 mod losses;
 mod problems;

@@ -48,6 +48,7 @@ fn case(kind: Kind) -> (&'static str, &'static str) {
             ("retention set MARKER --keep 2d; retention set MARKER --keep 3d", "refused restored undone reported")
         }
         Kind::Expiry => ("expired/a", "restored reported"),
+        Kind::Uncollected => ("uncollected/a", "restored reported"),
         Kind::Shed => ("placement/shed/a", "reported"),
         Kind::Deletions => ("deletions/a", "refused reported"),
         Kind::TextAhead => ("text-ahead/a", "reported"),

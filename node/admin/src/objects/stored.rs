@@ -48,6 +48,7 @@ pub(super) fn all(table: &Arc<PolicyTable>, default: Duration) -> Vec<Object> {
             | Policy::RuleReach
             | Policy::Eviction
             | Policy::Expiry
+            | Policy::Uncollected
             | Policy::Shed
             | Policy::Deletions
             | Policy::TextAhead

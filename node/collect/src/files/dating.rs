@@ -6,7 +6,7 @@ use std::time::Duration;
 use logmesh_base::time::Timestamp;
 use logmesh_ingest::Repeats;
 use logmesh_ingest::table::Row;
-use logmesh_ingest::timestamps::{Doubt, Neighbours, TimestampFormat, TimestampReader};
+use logmesh_ingest::timestamps::{Doubt, FoundTimestamp, Neighbours, TimestampFormat, TimestampReader};
 
 use super::lines::Text;
 use crate::status::SourceStatus;
@@ -14,8 +14,10 @@ use crate::times::{Times, between, width};
 
 /// The state that is not part of a position.
 pub(super) struct Dating {
-    /// The last timestamp since the reader was at the end. Lines without one follow its line.
-    dated: Option<Timestamp>,
+    /// The last timestamp since the reader was at the end, and whether its line is of unknown age. Lines without one follow it.
+    dated: Option<(Timestamp, bool)>,
+    /// The timestamp of the line before.
+    previous: Option<FoundTimestamp>,
     neighbours: Neighbours,
     repeats: Repeats,
     /// Number of records for each cause, until they are reported.
@@ -25,8 +27,8 @@ pub(super) struct Dating {
 /// The place of a record's timestamp.
 #[derive(Clone, Copy)]
 pub(super) enum Source<'a> {
-    /// The value of the field that the job names.
-    Field(&'a str),
+    /// The value of the field that the job names, and the records after it.
+    Field(&'a str, &'a [Text]),
     /// The line, or its columns. The records after it show whether a date is only mentioned.
     Line(&'a Row<'a>, &'a [Text]),
 }
@@ -54,6 +56,7 @@ impl Dating {
     pub(super) fn new() -> Self {
         Self {
             dated: None,
+            previous: None,
             neighbours: Neighbours::default(),
             repeats: Repeats::new(TIMESTAMPS_MAX),
             causes: BTreeMap::new(),
@@ -61,7 +64,8 @@ impl Dating {
     }
 
     /// Returns the timestamp of a line. Ignores a guess before the bounds, because such a date is a part of the message and
-    /// would hide or expire the line. A timestamp is not a guess if the job names its format or its field.
+    /// would hide or expire the line. A timestamp is not a guess if the job names its format or its field. Neither is one with
+    /// a zone, unless it is over a day old and stands where messages have dates.
     pub(super) fn find(
         &mut self,
         reader: &TimestampReader,
@@ -69,13 +73,14 @@ impl Dating {
         line: &str,
         bounds: Bounds,
     ) -> Option<Timestamp> {
+        let (Source::Field(_, following) | Source::Line(_, following)) = source;
+        let following = following.iter().map(|record| record.text.as_bytes());
         let finding = match source {
-            Source::Field(field) => reader.read(field.as_bytes()),
-            Source::Line(row, following) => {
-                let following = following.iter().map(|record| record.text.as_bytes());
-                self.neighbours.check(reader, row.time(reader, line.as_bytes()), following)
-            }
+            Source::Field(field, _) => self.neighbours.order(reader, reader.read(field.as_bytes()), following.clone()),
+            Source::Line(row, _) => self.neighbours.check(reader, row.time(reader, line.as_bytes()), following.clone()),
         };
+        let previous = std::mem::replace(&mut self.previous, finding.found);
+        let adjacent = previous.into_iter().chain(following.take(1).filter_map(|next| reader.find(next)));
         let is_guess = matches!(source, Source::Line(..)) && reader.format == TimestampFormat::Common;
         let is_local = finding.found.is_some_and(|found| found.is_local);
         let time = finding.nanos().map(Timestamp::from_nanos);
@@ -84,8 +89,8 @@ impl Dating {
                 Some(if is_local { Cause::Doubt(Doubt::Future) } else { Cause::Future })
             }
             Some(time) if time >= bounds.earliest || !is_guess => None,
-            Some(time) if is_local && between(time, bounds.earliest) < ZONES_APART_MAX => Some(Cause::Shifted),
-            Some(_) => Some(Cause::Old),
+            Some(time) if between(time, bounds.earliest) < ZONES_APART_MAX => is_local.then_some(Cause::Shifted),
+            Some(_) => (is_local || !finding.found.is_some_and(|it| it.is_certain(adjacent))).then_some(Cause::Old),
             None => None,
         };
         if time.is_some() {
@@ -100,8 +105,8 @@ impl Dating {
         time.filter(|_| ignored.is_none())
     }
 
-    /// Returns the time of a record with `bytes`. Without a timestamp, it follows the last one if that is at least
-    /// `earliest`. Otherwise it gets the time `undated`.
+    /// Returns the time of a record with `bytes`. Without a timestamp, it follows the last one, unless that is from the
+    /// history of the file and before `earliest`. Otherwise it gets the time `undated`.
     pub(super) fn time(
         &mut self,
         times: &mut Times,
@@ -109,10 +114,12 @@ impl Dating {
         (earliest, undated): (Timestamp, Timestamp),
         bytes: usize,
     ) -> Timestamp {
-        self.dated = written.or(self.dated);
+        self.dated = written.map(|written| (written, earliest == Timestamp::MIN)).or(self.dated);
         let (dated, time) = match (written, self.dated) {
             (Some(written), _) => (written, times.at(written, bytes)),
-            (None, Some(dated)) if dated >= earliest => (dated, times.after(Timestamp::MIN, bytes)),
+            (None, Some((dated, is_history))) if dated >= earliest || !is_history => {
+                (dated, times.after(Timestamp::MIN, bytes))
+            }
             (None, _) => return times.after(undated.max(earliest), bytes),
         };
         // A position knows only the last timestamp, but an earlier one can return.

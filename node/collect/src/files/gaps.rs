@@ -7,15 +7,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use logmesh_base::codec;
-use logmesh_base::time::Timestamp;
+use logmesh_base::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::listing::Kind;
 use super::{Files, Known, LOST_AFTER, NO_INODE};
-use crate::collected::{Collected, Labels, POSITION_VERSION, Record, labels_of};
+use crate::collected::{Collected, Labels, POSITION_VERSION, labels_of};
 use crate::containers::{PodLog, docker_mark};
 use crate::ended;
+use crate::gap::report;
 use crate::pods::Container;
 use crate::settings::{Format, Settings};
 use crate::status::SourceStatus;
@@ -31,6 +32,8 @@ pub(super) struct Pause {
     labels: Arc<Labels>,
     /// Number of files that were reported.
     reported: usize,
+    /// Whether the previous run could store nothing at its end, so that its positions lack the lines that it has seen.
+    was_blocked: bool,
 }
 
 /// The stored state that a report about a file needs. It is no part of the position, which older releases must read.
@@ -80,7 +83,13 @@ impl Pause {
             };
         }
         let labels = settings.labels.clone().into_iter().chain(labels_of([("job", PAUSE_JOB)]));
-        Self { from, until: None, labels: Arc::new(labels.collect()), reported: 0 }
+        Self {
+            from,
+            until: None,
+            labels: Arc::new(labels.collect()),
+            reported: 0,
+            was_blocked: stored.contains_key(BLOCKED_KEY),
+        }
     }
 }
 
@@ -110,13 +119,11 @@ impl Files {
         let room = REPORTS_MAX.saturating_sub(self.pause.reported);
         for (id, from) in lost.iter().take(room) {
             let text = format!("{} has vanished, and its last lines may be lost", self.known[id].position.log);
-            collected.part(self.known[id].tenant(&self.jobs, &self.tenants)).push(report(
-                self.labels_of(*id, now),
-                "file",
-                &text,
-                (*from, until),
-                now,
-            ));
+            let part = collected.part(self.known[id].tenant(&self.jobs, &self.tenants));
+            part.push(report(self.labels_of(*id, now), "file", &text, (*from, until), now));
+            if self.pause.was_blocked {
+                part.note_loss(TimeRange { start: (*from).min(until), end: until });
+            }
         }
         if let Some(from) = lost.iter().skip(room).map(|(_, from)| *from).min() {
             let text = format!("{} further files have vanished, and their last lines may be lost", lost.len() - room);
@@ -183,13 +190,13 @@ impl Files {
         lost.into_values().collect()
     }
 
-    fn container_of(&self, file: &Known, now: Timestamp) -> Option<Container> {
+    pub(super) fn container_of(&self, file: &Known, now: Timestamp) -> Option<Container> {
         let log = PodLog::parse(&file.position.log).filter(|_| file.format(&self.jobs) == Format::Cri)?;
         Some(self.pods.as_ref()?.find(&log, now, now).pod.container(log.container))
     }
 
     /// Returns the labels that the lines of a file had.
-    fn labels_of(&self, id: u64, now: Timestamp) -> Arc<Labels> {
+    pub(super) fn labels_of(&self, id: u64, now: Timestamp) -> Arc<Labels> {
         let file = &self.known[&id];
         let (job, log) = (&self.jobs[file.job.expect("only files of a job are reported")], &file.position.log);
         let mut labels = file.note.labels.clone();
@@ -233,28 +240,14 @@ pub(super) fn note_key(id: u64) -> String {
     format!("collect/note/{id}")
 }
 
-fn report(
-    labels: Arc<Labels>,
-    kind: &str,
-    text: &str,
-    (from, until): (Timestamp, Timestamp),
-    now: Timestamp,
-) -> Record {
-    let show = |time: Timestamp| {
-        jiff::Timestamp::from_nanosecond(time.as_nanos().into()).map(|time| format!("{time:.3}")).unwrap_or_default()
-    };
-    let (seconds, from, until) = (between(from, until).as_secs_f64(), show(from), show(until));
-    let line = format!("logmesh: {text} (unread for at most {seconds:.1} s, from {from} until {until})");
-    let metadata = labels_of([("collect_gap", kind), ("gap_from", &from), ("gap_until", &until)]);
-    Record { labels, time: now, metadata, line, is_cut: false }
-}
-
-fn is_absent(path: &Path) -> bool {
+pub(super) fn is_absent(path: &Path) -> bool {
     path.metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }
 
 /// The key of the last time at which all open files were checked.
 const READ_AT_KEY: &str = "collect/read_at";
+/// The key that exists from a refusal of collected records until all is stored again. It is written without them.
+pub const BLOCKED_KEY: &str = "collect/blocked";
 /// The label `job` of the reports that belong to no file.
 const PAUSE_JOB: &str = "logmesh-collect";
 /// Maximum files that get a report of their own after one start. The others share one.

@@ -14,6 +14,7 @@ use super::content::Content;
 use super::dating::{Bounds, Dating, Source};
 use super::lines::{LINE_TIMEOUT, Lines, READ_BYTES, RECORD_BYTES_MAX};
 use super::listing::Kind;
+use super::losses::{Loss, cut_bytes};
 use super::position::{HEAD_BYTES, Likeness, Position, Stamp};
 use super::rewriting::{Earlier, Sequel, Successor, is_rerun};
 use crate::access::Access;
@@ -21,7 +22,7 @@ use crate::collected::{Collected, Labels, OWN_NAME, OwnLimit, Record, labels_of}
 use crate::containers::{PodLog, STREAMS, docker_labels, docker_mark};
 use crate::job::Job;
 use crate::multiline::is_frame;
-use crate::pods::{Container, Pods};
+use crate::pods::{Container, Pods, Verdict};
 use crate::settings::Format;
 use crate::status::SourceStatus;
 use crate::times::between;
@@ -46,6 +47,12 @@ pub(super) struct Reader {
     /// The labels that an earlier run has found. A deleted container reveals none.
     pub(super) saved_labels: Option<Labels>,
     pub(super) state: State,
+    /// Whether the lines of a pod may be read. Other files are always allowed.
+    pub(super) verdict: Verdict,
+    /// Whether it was reported that the lines are skipped.
+    is_skip_reported: bool,
+    /// The unread bytes that were cut off the file, until they are reported.
+    pub(super) cut_bytes: u64,
     pub(super) is_deleted: bool,
     pub(super) opened_at: Timestamp,
     /// The time at which the last write, rename or deletion was noticed.
@@ -92,6 +99,9 @@ impl Reader {
             is_own: false,
             saved_labels: None,
             state: State::Behind,
+            verdict: Verdict::Allowed,
+            is_skip_reported: false,
+            cut_bytes: 0,
             is_deleted: false,
             opened_at: now,
             changed_at: now,
@@ -119,6 +129,9 @@ impl Reader {
         if !self.verify(position).inspect_err(|_| self.end = earlier_end)? {
             self.end = earlier_end;
             return Ok(());
+        }
+        if self.state == State::Behind && !is_rerun {
+            self.cut_bytes += cut_bytes(earlier_end, self.end, position.unread_bytes);
         }
         position.unread_bytes = (position.unread_bytes + self.end).saturating_sub(earlier_end);
         if is_rerun {
@@ -155,6 +168,15 @@ impl Reader {
         self.content.damage()
     }
 
+    /// Returns a loss that is not reported yet.
+    pub(super) fn take_loss(&mut self) -> Option<Loss> {
+        if self.verdict == Verdict::Skipped && !self.is_at_start() && !self.is_skip_reported {
+            self.is_skip_reported = true;
+            return Some(Loss::UnknownPod);
+        }
+        (self.cut_bytes > 0).then(|| Loss::Unread(std::mem::take(&mut self.cut_bytes)))
+    }
+
     /// Returns the labels that all streams share, unless some are still missing.
     pub(super) fn known_labels(&self) -> Option<Labels> {
         let mut labels = Labels::clone(&self.labels.as_ref().filter(|_| !self.lacks_labels)?[0]);
@@ -172,6 +194,7 @@ impl Reader {
         (self.labels, self.lacks_labels, self.is_own) =
             (previous.labels.clone(), previous.lacks_labels, previous.is_own);
         self.container.clone_from(&previous.container);
+        self.verdict = previous.verdict;
         self.lines.take_over(&mut previous.lines);
         position.offsets = previous.lines.offsets();
     }
@@ -305,7 +328,7 @@ impl Reader {
         let (timestamps, latest) = (job.timestamps(modified), context.now.saturating_add(FUTURE_MAX));
         let undated = if timestamps.is_none() && !position.is_rotated { context.now } else { modified };
         let appended = position.written_after.min(context.now).saturating_sub(WRITE_DELAY_MAX);
-        let is_excluded = self.container.as_ref().is_some_and(|container| container.is_excluded);
+        let is_excluded = self.verdict != Verdict::Allowed || self.container.as_ref().is_some_and(|it| it.is_excluded);
         for (annotation, cause) in self.container.iter().flat_map(|container| &container.faults) {
             context.status.warn((*cause).to_owned(), annotation, &position.log, self.lines.finished.len() as u64);
         }
@@ -321,7 +344,8 @@ impl Reader {
             let (line, fields) = (&text.text, job.extract.fields(&text.text));
             let earliest = if text.offset >= Some(position.history_bytes) { appended } else { Timestamp::MIN };
             let row = Row::of(text.columns.as_deref(), line);
-            let source = job.extract.timestamp(&fields).map_or(Source::Line(&row, records.as_slice()), Source::Field);
+            let (field, following) = (job.extract.timestamp(&fields), records.as_slice());
+            let source = field.map_or(Source::Line(&row, following), |field| Source::Field(field, following));
             let find = || self.dating.find(timestamps.as_ref()?, source, line, Bounds { earliest, latest });
             let mut written = text.time.or_else(find);
             let columns = row.fields.iter().filter(|_| job.keeps_columns);
@@ -363,6 +387,10 @@ impl Reader {
         if !self.lacks_labels && (pod.is_none() || pod == self.container.as_ref().map(|container| &container.pod)) {
             return true;
         }
+        self.verdict = match found.as_ref().map_or(Verdict::Allowed, |found| found.verdict) {
+            Verdict::Pending if context.is_ending => Verdict::Skipped,
+            verdict => verdict,
+        };
         let mut labels = labels_of([("job", &job.name), ("filename", log)]);
         let further = match job.format {
             Format::Plain => Some(Labels::new()),
@@ -375,7 +403,7 @@ impl Reader {
         self.lacks_labels = further.is_none();
         let is_awaited = found.as_ref().is_some_and(|found| found.is_awaited);
         let may_wait = (is_awaited || between(self.opened_at, context.now) < LABELS_WAIT) && !context.is_ending;
-        if self.lacks_labels && self.labels.is_none() && may_wait {
+        if self.verdict == Verdict::Pending || (self.lacks_labels && self.labels.is_none() && may_wait) {
             return false;
         }
         self.container = found.zip(path).map(|(found, path)| Arc::new(found.pod.container(path.container)));

@@ -9,13 +9,13 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use logmesh_base::time::Timestamp;
-use tracing::warn;
 
 use super::candidate::{COPY_WAIT, Candidate};
 use super::listing::{Kind, Listed, Listing, describe};
+use super::losses::cut_bytes;
 use super::position::{Likeness, Position, Stamp};
 use super::reader::{Reader, State, WRITE_DELAY_MAX};
-use super::{Files, Known, LOST_AFTER, count_truncation};
+use super::{Files, Known, count_truncation};
 use crate::settings::Start;
 use crate::times::between;
 
@@ -138,7 +138,11 @@ impl Files {
         self.next_id = self.next_id.max(id + 1);
         let job = &self.jobs[listed.job];
         (position.job, position.is_rotated) = (job.name.clone(), listed.kind != Kind::Current);
+        let earlier = self.known.get(&id).filter(|_| !candidate.content.is_gzip()).map(|known| &known.position);
         let mut reader = Reader::new(job, now, candidate.content, candidate.end, &position);
+        reader.cut_bytes = earlier.map_or(0, |it| {
+            cut_bytes(it.offsets[0].min(it.offsets[1]).saturating_add(it.unread_bytes), candidate.end, it.unread_bytes)
+        });
         reader.set_head(&mut position, &candidate.head);
         reader.is_own = std::fs::metadata("/dev/stderr").is_ok_and(|own| Stamp::of(&own).inode == listed.stamp.inode);
         let note = self.known.get(&id).map(|known| known.note.clone()).unwrap_or_default();
@@ -226,25 +230,20 @@ impl Files {
         Ok(identity)
     }
 
-    /// Counts the unread bytes of files that have disappeared, and removes their positions after a while.
+    /// Notes which files have disappeared, and removes their positions after a while.
     fn forget_gone(&mut self, now: Timestamp) {
         let mut gone = Vec::new();
         for (id, known) in self.known.iter_mut().filter(|(_, known)| known.reader.is_none() && known.kind.is_none()) {
             let age = between(*known.gone_since.get_or_insert(now), now);
             gone.push((age, *id));
-            let Some(job) = known.job.filter(|_| age >= LOST_AFTER && known.position.unread_bytes > 0) else {
-                continue;
-            };
-            let bytes = std::mem::take(&mut known.position.unread_bytes);
-            // If the file returns, it must not count as read to its end.
-            known.position.stamp.bytes = 0;
-            warn!(file = known.position.log, bytes, "file disappeared before it was read to its end");
-            self.statuses[job].lost_bytes += bytes;
-            self.changed.insert(*id);
+            if known.is_losing() {
+                known.behind_since.get_or_insert(now);
+            }
         }
         gone.sort_unstable();
         for (rank, (age, id)) in gone.into_iter().enumerate() {
-            if (rank >= GONE_MAX && self.known[&id].missed_since.is_none()) || age >= FORGET_AFTER {
+            let known = &self.known[&id];
+            if ((rank >= GONE_MAX && known.missed_since.is_none()) || age >= FORGET_AFTER) && !known.is_losing() {
                 self.known.remove(&id);
                 self.changed.insert(id);
             }

@@ -161,6 +161,48 @@ fn while_the_store_is_blocked_deleted_files_are_kept_and_truncated_bytes_are_cou
 }
 
 #[test]
+fn each_way_to_lose_unread_lines_is_reported_once() {
+    let line = format!("{}\n", "x".repeat(1999));
+    let cut = |world: &mut World| {
+        std::fs::File::options().write(true).open(world.path("a.log")).unwrap().set_len(4000).unwrap();
+    };
+    let copy = |world: &mut World, lines| {
+        world.append("a.log.1", line.repeat(lines));
+        world.truncate("a.log");
+    };
+    let ways = [
+        (0, 2, &(|world: &mut World| world.truncate("a.log")) as &dyn Fn(&mut World), Some(4000)),
+        (1, 0, &|world: &mut World| world.truncate("a.log"), Some(0)),
+        (2, 2, &cut, Some(2000)),
+        (3, 2, &|world: &mut World| copy(world, 2), Some(2000)),
+        (4, 2, &|world: &mut World| copy(world, 3), None),
+    ];
+    for (number, unread, lose, lost) in ways {
+        let mut world = World::new();
+        let block = |world: &mut World| {
+            let now = world.now.saturating_add(std::time::Duration::from_secs(3));
+            world.now = now;
+            world.collector().handle_blocked(now);
+        };
+        world.append("a.log", &line);
+        world.poll(1);
+        (0..unread).for_each(|_| world.append("a.log", &line));
+        block(&mut world);
+        lose(&mut world);
+        block(&mut world);
+        world.poll(1);
+        assert!(lost.is_none() || world.reports.len() == 1 || world.status().lag_seconds > 0, "{number}");
+        world.settle();
+        assert_eq!(
+            (world.reports.len(), world.status().lost_bytes),
+            (lost.iter().count(), lost.unwrap_or(0)),
+            "{number}"
+        );
+        assert_eq!(world.status().lag_seconds, 0, "{number}");
+    }
+}
+
+#[test]
 fn files_beyond_the_limit_of_open_files_take_turns() {
     let mut world = World::new();
     world.settings.open_files_max = 2;

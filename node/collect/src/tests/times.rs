@@ -35,6 +35,26 @@ fn a_date_in_a_new_line_does_not_make_it_old() {
 }
 
 #[test]
+fn an_old_time_with_a_zone_stays_in_a_new_line() {
+    for (lines, expected) in [
+        ("2027-01-15T07:40:00Z a\n  at main\n", "2027-01-15T07:40:00Z"),
+        ("job: 2027-01-15 08:40:00+01:00 a\n", "2027-01-15T07:40:00Z"),
+        ("{\"ts\":1799998800}\n", "2027-01-15T07:40:00Z"),
+        ("2027-01-05T07:40:00Z a\n", "2027-01-05T07:40:00Z"),
+        ("job: 2027-01-05T07:40:00Z a\njob: 2027-01-05T07:40:01Z b\n", "2027-01-05T07:40:00Z"),
+        ("Commit: 2027-01-05T07:40:00Z\nplain\n", "2027-01-15T08:00:00Z"),
+    ] {
+        let mut world = World::new();
+        world.append("a.log", "");
+        world.poll(0);
+        world.append("a.log", lines);
+        world.settle();
+        assert_eq!(world.records.len(), lines.lines().count());
+        assert!(world.records.iter().all(|record| is_near(record.time, time(expected))), "{lines}");
+    }
+}
+
+#[test]
 fn a_date_in_a_line_of_the_history_does_not_make_it_old() {
     let (mut world, own) = (World::new(), "2027-01-15T07:00:00Z");
     for mention in ["Built: 2024-01-01T09:00:00Z", "Commit: 2024-01-01T09:00:00Z", "2024-01-01 09:00:00 | a row"] {
@@ -100,7 +120,8 @@ fn the_status_names_the_setting_for_lines_that_may_be_misread() {
         (b"2027-01-15 07:00:00 gr\xfcn\n", "", Some("encoding")),
         (b"", "2027-01-15 09:00:00 an hour ahead\n", Some("timezone")),
         (b"", "2027-01-15 03:00:00 five hours behind\n", Some("timezone")),
-        (b"", "2026-01-15T03:00:00Z a backfill\n", Some("timestamp")),
+        (b"", "2026-01-15 03:00:00 a backfill\n", Some("timestamp")),
+        (b"", "2026-01-15T03:00:00Z a backfill\n", None),
     ] {
         let mut world = World::new();
         world.append("a.log", history);

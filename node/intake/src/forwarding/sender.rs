@@ -167,8 +167,10 @@ impl Sender {
     async fn look(&mut self) -> Outcome {
         let now = Instant::now();
         self.collected_until = self.collected_until().or(self.collected_until);
-        let found = self.parts.mesh.ask(|replica, _| (replica.holdings(), replica.expired())).await;
-        let (holdings, expired) = found.ok_or_else(Failure::no_state_machine)?;
+        let found = self.parts.mesh.ask(|replica, _| (replica.holdings(), replica.expired(), replica.lost())).await;
+        let (holdings, expired, lost) = found.ok_or_else(Failure::no_state_machine)?;
+        self.outbox.give_up(&lost);
+        self.parts.shared.uncollected.lock().drain(..).for_each(|range| self.outbox.note_loss(range, 1));
         if now >= self.times.aged + NEW_FOR {
             self.outbox.age();
             self.times.aged = now;
@@ -188,6 +190,10 @@ impl Sender {
         }
         for (segment, seqs) in self.outbox.surplus(if is_disk_full { 0 } else { shared.disk_max }, &expired) {
             self.parts.mesh.tell(Input::Discard(segment, seqs)).await;
+        }
+        // Members have these batches, or an operator has given them up there.
+        if !lost.is_empty() && self.outbox.lost().1.is_none() {
+            self.parts.mesh.tell(Input::AcceptLoss).await;
         }
         // Saving before the next request limits what a crash repeats to the request that the member remembers.
         if self.times.next_save <= now {

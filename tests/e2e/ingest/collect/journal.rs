@@ -27,6 +27,7 @@ fn entries_that_are_vacuumed_during_a_downtime_are_a_gap() {
         let source = journal_status(&node, |source| source["records"].as_u64() > Some(0));
         assert_eq!((&source["gaps"], &source["lost_entries"]), (&gaps.into(), &unread.into()), "{source}");
     }
+    wait_count(&node, r#"{job="systemd-journal"} | collect_gap="journal" |= "50 unread""#, 1);
     let (_, shown, _) = run_logmesh(&["status", "--node", &node.client().url("")]);
     assert!(shown.contains("gaps: 1, where journald deleted 50 unread entries"), "{shown}");
 }

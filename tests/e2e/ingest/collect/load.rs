@@ -43,7 +43,7 @@ fn rotating_every_second_loses_only_lines_that_a_truncation_destroys() {
         destroyed += sent - kept.len() as u64;
     }
     // Queries merge equal entries, but the counter of the node does not.
-    let stored = || count(&node.client(), r#"{job="varlogs"}"#);
+    let stored = || count(&node.client(), r#"{job="varlogs"} | collect_gap="""#);
     eventually(LONG_TIMEOUT, "no line was read twice", || (sources(&node, "records") == stored()).then_some(()));
     println!("{seconds} s: sent {}, found {total}, repeated 0; {} inodes reused", sent * FILES as u64, rotation.reused);
     println!("lost by renaming {}, by truncating {}; {destroyed} lines were in no copy", lost[0], lost[1]);

@@ -115,6 +115,35 @@ fn an_outage_is_named_keeps_labels_and_lets_no_excluded_line_through() {
 }
 
 #[test]
+fn the_logs_of_new_pods_wait_for_the_end_of_a_long_outage() {
+    let (_turn, host, api) = (Weight::Light.turn(), Host::new(), ApiServer::start());
+    api.put("pods", pod("web", "1", json!({})));
+    write(&host, "default_web_1/main", &["before"]);
+    let mut node = api.in_pod(host.plan()).start();
+    node.wait_ready();
+    wait_count(&node, r#"{pod="web"}"#, 1);
+    node.kill9();
+    api.set_condition(Condition::Down);
+    api.put("pods", pod("secret", "2", json!({ "logmesh.io/exclude": "true" })));
+    api.put("pods", pod("new", "3", json!({ "logmesh.io/service": "shop" })));
+    for name in ["web_1/proxy", "secret_2/main", "new_3/main", "gone_4/main"] {
+        write(&host, &format!("default_{name}"), &["during"]);
+    }
+    node.restart();
+    // A pod that the last run has known waits only for its labels.
+    wait_count(&node, r#"{pod="web"}"#, 2);
+    let lag = || sources(&node, "lag_seconds");
+    assert_eq!(count(&node.client(), r#"{pod=~"secret|new|gone"}"#), 0);
+    assert!(lag() >= 30 && problems(&node).contains("their logs wait"));
+    host.run("rm -r var/log/pods/default_new_3");
+    api.set_condition(Condition::Serving);
+    wait_count(&node, r#"{service_name="shop"} |= "during""#, 1);
+    wait_count(&node, r#"{pod="gone"} | collect_gap="unknown_pod""#, 1);
+    assert_eq!(count(&node.client(), r#"{pod=~"secret|gone"}"#), 1);
+    eventually(SHORT_TIMEOUT, "nothing waits", || (lag() == 0).then_some(()));
+}
+
+#[test]
 fn a_pod_that_is_deleted_during_a_restart_stays_excluded() {
     let (_turn, host, api) = (Weight::Light.turn(), Host::new(), ApiServer::start());
     let secret = pod("secret", "1", json!({ "logmesh.io/exclude": "true" }));

@@ -26,7 +26,7 @@ pub(super) fn push_new_records(node: &Node, count: usize) -> Vec<Record> {
 }
 
 /// Returns records of 1 KiB that hardly compress.
-pub(super) fn bulky(count: usize) -> Vec<Record> {
+pub(crate) fn bulky(count: usize) -> Vec<Record> {
     let pad = |mut record: Record| {
         let mut noise = [0; 768];
         blake3::Hasher::new().update(record.line.as_bytes()).finalize_xof().fill(&mut noise);
