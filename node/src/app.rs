@@ -2,6 +2,7 @@
 
 mod archive;
 pub(crate) mod deposits;
+pub(crate) mod emptied;
 mod forwarders;
 pub(crate) mod lifecycle;
 mod members;

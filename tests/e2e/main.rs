@@ -106,6 +106,7 @@ mod storage {
     pub(crate) mod disk;
     pub(crate) mod erasure;
     pub(crate) mod full_disk;
+    pub(crate) mod lost_files;
     pub(crate) mod retention;
     pub(crate) mod shared_state;
 }

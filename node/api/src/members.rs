@@ -9,8 +9,11 @@ use super::status::NodeState;
 #[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Forgotten {
-    /// The id of the member that was given up.
+    /// The id of the member that was given up, or whose damaged batches were.
     pub forgotten: String,
+    /// Number of these batches.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub batches: Option<u64>,
 }
 
 /// The answer of [`LEAVE_PATH`].
@@ -50,7 +53,7 @@ impl NamedMember {
     }
 }
 
-/// The route that declares another member lost.
+/// The route that declares another member lost, or the damaged batches of this one.
 pub const FORGET_PATH: &str = "/logmesh/v1/forget";
 /// The route that makes the node leave the mesh (POST), or join it again (DELETE).
 pub const LEAVE_PATH: &str = "/logmesh/v1/leave";

@@ -393,6 +393,8 @@ pub struct Repair {
     pub damaged_batches: u64,
     /// Number of damaged batches that are not restored yet.
     pub unrestored_batches: u64,
+    /// Whether the node has lost an unknown part of its store, and knows of no other copies.
+    pub has_lost_store: bool,
     /// An estimate of the batches that the node still lacks, while repair fills it.
     pub missing_batches: u64,
     /// The time until it has them, at the pace so far. `None` if there is no pace.

@@ -13,6 +13,7 @@ use logmesh_api::members::{Forgotten, Leaving};
 use logmesh_api::status::{self as shown, Member, MemberState, Segment, Status};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::Input;
+use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::announce::PeerRefusal;
 use logmesh_runtime::mesh::NodeState;
@@ -91,9 +92,12 @@ pub(super) async fn segments(State(app): State<SharedApp>) -> Result<SortedJson<
     Ok(SortedJson(status::segments(&app).await.ok_or_else(stopping)?))
 }
 
-/// `POST /logmesh/v1/forget?node=…`, by id or by name.
+/// `POST /logmesh/v1/forget?node=…`, by id or by name, or `?damaged=true`.
 pub(super) async fn forget(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Forgotten>, Refused> {
     let params = Params::read(&uri, &axum::body::Bytes::new());
+    if params.flag("damaged")? {
+        return forget_damaged(&app, params.flag("force")?).await.map(Json);
+    }
     let wanted = params.required("node")?;
     let node = app.find_member(wanted).await?;
     if node == app.node {
@@ -105,7 +109,22 @@ pub(super) async fn forget(State(app): State<SharedApp>, uri: Uri) -> Result<Jso
         return Err(Refused::new(StatusCode::CONFLICT, sentence));
     }
     app.mesh.tell(Input::Forget(node)).await;
-    Ok(Json(Forgotten { forgotten: node.to_string() }))
+    Ok(Json(Forgotten { forgotten: node.to_string(), batches: None }))
+}
+
+async fn forget_damaged(app: &App, is_forced: bool) -> Result<Forgotten, Refused> {
+    let members = app.members().await.ok_or_else(stopping)?;
+    let is_away = |member: &Member| !member.own && ![MemberState::Live, MemberState::Departed].contains(&member.state);
+    if members.iter().any(is_away) && !is_forced {
+        let sentence = "a member that is not live may have these records; start it first (use `--force`, or force=true over HTTP, to give them up all the same)";
+        return Err(Refused::new(StatusCode::CONFLICT, sentence));
+    }
+    if app.queries.lost_before().is_some() {
+        app.forget_emptied().map_err(|error| Refused::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+    }
+    let batches = app.mesh.ask(|replica, _| replica.lost().values().map(SeqSet::len).sum()).await;
+    app.mesh.tell(Input::AcceptLoss).await;
+    Ok(Forgotten { forgotten: app.node.to_string(), batches: Some(batches.ok_or_else(stopping)?) })
 }
 
 /// `POST /logmesh/v1/leave`

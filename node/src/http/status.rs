@@ -86,7 +86,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         refused: refused(app),
         segments,
         store: store(&app.store.stats()),
-        repair: repair(&repair_status),
+        repair: repair(&repair_status, app.queries.lost_before().is_some()),
         kubernetes_problems: app.lifecycle.problems.lock().values().flatten().cloned().collect(),
         jobs: jobs(app),
     };
@@ -296,8 +296,9 @@ fn store(stats: &Stats) -> Store {
     }
 }
 
-fn repair(repair: &RepairStatus) -> Repair {
+fn repair(repair: &RepairStatus, has_lost_store: bool) -> Repair {
     Repair {
+        has_lost_store,
         rounds: repair.rounds,
         in_sync: repair.in_sync,
         last_round_seconds_ago: repair.last_round.map(|ago| ago.as_secs_f64()),

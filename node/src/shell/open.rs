@@ -28,11 +28,14 @@ pub(super) fn open(config: &Config, settings: StoreSettings) -> Result<Opened, R
     let settings = StoreSettings { vital_prefixes: VITAL_PREFIXES, ..settings };
     let open_store = || Store::open(&logs, settings.clone()).map_err(RunError::from);
     let (store, found) = role::open((data, &logs), &[KEY_FILE, "deletions.damaged"], open_store)?;
+    let has_run = data.join(KEY_FILE).exists();
     let identity = Identity::load_or_create(&data.join(KEY_FILE))?;
     if found.has_lost_data {
         // The saved state claims that the node has everything that it wrote earlier. This may no longer be true, so
-        // delete the state. Other members tell the node what is missing.
-        store.put_setting(STATE_KEY, &[]).map_err(|error| RunError::Read(error.to_string()))?;
+        // the state keeps only what is missing.
+        let saved = store.setting(STATE_KEY).ok().flatten().unwrap_or_default();
+        let state = Recovered::state_after_loss(&saved, found.lost.clone());
+        store.put_setting(STATE_KEY, &state).map_err(|error| RunError::Read(error.to_string()))?;
         store.forget_loss().map_err(|error| RunError::Read(error.to_string()))?;
     }
     let remembered = remembered::read(&store, data)?;
@@ -56,6 +59,9 @@ pub(super) fn open(config: &Config, settings: StoreSettings) -> Result<Opened, R
         scrub: remembered.scrub.into(),
         segments: segments.collect(),
     };
+    if has_run && recovered.is_new() && !found.is_witnessed && !config.is_forwarder() {
+        crate::app::emptied::note(&store).map_err(|error| RunError::Read(error.to_string()))?;
+    }
     if role::settle(config, &store, &found, past(&recovered, &contacts, identity.node()))? {
         drop(store);
         return open(config, settings);
@@ -65,8 +71,7 @@ pub(super) fn open(config: &Config, settings: StoreSettings) -> Result<Opened, R
 }
 
 fn past(recovered: &Recovered, contacts: &Contacts, node: NodeId) -> Past {
-    let has_met =
-        !contacts.names.is_empty() || !(recovered.state.is_empty() || Recovered::has_been_alone(&recovered.state));
+    let has_met = !contacts.names.is_empty() || !(recovered.is_new() || Recovered::has_been_alone(&recovered.state));
     match () {
         () if recovered.has_left(node) => Past::Left,
         () if has_met || recovered.segments.iter().any(|segment| segment.segment.origin() != node) => Past::Member,

@@ -71,11 +71,15 @@ pub(super) fn problems(mesh: &Mesh) -> Problems {
             format!("this node lacks about {missing} batches, and fetches them from the others{time}"),
         );
     }
+    if mesh.repair.has_lost_store {
+        problems.push(Topic::Disk, shared::EMPTIED.to_owned());
+    }
     if mesh.repair.unrestored_batches > 0 {
         problems.push(
             Topic::Disk,
             format!(
-                "{} damaged batches were found on this node's disk; they are fetched from other nodes. Check the disk",
+                "{} damaged batches were found on this node's disk; they are fetched from other nodes. Check the disk. If no \
+                 node has them, restore a backup, or accept the loss with `logmesh forget --damaged` on this node",
                 human_count(mesh.repair.unrestored_batches)
             ),
         );

@@ -349,8 +349,12 @@ fn members() -> Vec<Route> {
             ])
             .gives(json::<hosts::Resending>()),
         post(ON_MEMBER, FORGET_PATH, http::admin::forget, "forget_member")
-            .about("Gives up a member whose disk is lost.")
-            .with(&[text("node", "Its name or id.").required("db-1"), flag("force", "Does so even if it is live.")])
+            .about("Gives up a member whose disk is lost, or the damaged batches of this node.")
+            .with(&[
+                text("node", "Its name or id. Required without `damaged`.").like("db-1"),
+                flag("damaged", "Gives up the damaged batches that this node has not got again."),
+                flag("force", "Does so even if the member is live, or if an absent one may have the batches."),
+            ])
             .gives(json::<Forgotten>()),
         post(ON_MEMBER, LEAVE_PATH, http::admin::leave, "leave")
             .about("Takes this node out of the mesh.")
