@@ -6,7 +6,7 @@
 name: logmesh
 
 x-container: &container
-  image: ${LOGMESH_IMAGE:-localhost/logmesh:0.3.0}
+  image: ${LOGMESH_IMAGE:-localhost/logmesh:0.4.0}
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges]

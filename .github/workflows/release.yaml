@@ -1,4 +1,4 @@
-# A tag such as v0.3.0 builds the Debian package, the archive and the image for x86-64 and arm64. It pushes the image and
+# A tag such as v0.4.0 builds the Debian package, the archive and the image for x86-64 and arm64. It pushes the image and
 # drafts a release, if the checks of ci.yaml pass. A manual run only checks and builds.
 name: release
 

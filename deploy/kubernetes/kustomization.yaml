@@ -7,4 +7,4 @@ images:
   - name: logmesh
     # Replace this with the name under which you have pushed the image.
     newName: localhost/logmesh
-    newTag: 0.3.0
+    newTag: 0.4.0
