@@ -1,7 +1,7 @@
-# Three nodes on one machine. Run `make image`, then `docker compose --file deploy/compose.yaml up`, and open
-# http://127.0.0.1:3100. The ports 3101 and 3102 lead to the other two nodes.
+# Three nodes on one machine. Run `make image`, then `docker compose --file deploy/compose.yaml up`, and open the link that
+# it prints. The ports 3101 and 3102 lead to the other two nodes.
 #
-# The nodes run without TLS and tokens, so their ports are published on 127.0.0.1 only. Read manual/guides/security.md
+# The nodes require tokens, but have no TLS, so their ports are published on 127.0.0.1 only. Read manual/guides/security.md
 # before you change that.
 name: logmesh
 
@@ -20,6 +20,7 @@ x-node: &node
     secret: { condition: service_completed_successfully }
   environment:
     LOGMESH_HTTP: 0.0.0.0:3100
+    LOGMESH_HTTP_AUTH: tokens
     LOGMESH_HTTP_INSECURE: "true"
     LOGMESH_SECRET_FILE: /etc/logmesh/secret
     LOGMESH_SEEDS: 172.29.46.11:7946,172.29.46.12:7946,172.29.46.13:7946
@@ -49,6 +50,17 @@ services:
     networks: { default: { ipv4_address: 172.29.46.13 } }
     ports: ["127.0.0.1:3102:3100"]
     volumes: ["data-c:/var/lib/logmesh", "secret:/etc/logmesh:ro"]
+  # Prints a link that signs an admin in. `docker compose run --rm sign-in` prints a new one.
+  sign-in:
+    <<: *container
+    command: token create --name compose --right admin --expires 1d --wait 1m --link http://127.0.0.1:3100
+    environment:
+      LOGMESH_URL: 172.29.46.11:3100
+      LOGMESH_TOKEN_FILE: /var/lib/logmesh/admin.token
+    depends_on: [a, b, c]
+    # The link must not reach the log files of the host.
+    logging: { driver: none }
+    volumes: ["data-a:/var/lib/logmesh:ro"]
 
 networks:
   default:

@@ -45,7 +45,7 @@ need ccache ccache
 need curl curl
 if [[ ${1:-} == tests ]]; then
     echo "These tests need Chromium, Prometheus and further system packages; missing ones are listed below."
-    echo "They download into the target directory: rsyslog and syslog-ng with apt, DuckDB, and the packages of npm and PyPI"
+    echo "They download into the target directory: rsyslog, syslog-ng, nginx and OpenSSH with apt, DuckDB, and the packages of npm and PyPI"
     echo "that tests/harness/pins/ and deploy/examples/ranking/requirements.txt list."
     need ip iproute2
     need nft nftables

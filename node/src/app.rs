@@ -31,8 +31,7 @@ use crate::app::lifecycle::Lifecycle;
 /// The state of a running node.
 pub(crate) struct App {
     pub(crate) services: Arc<Services>,
-    /// `None` if clients need no tokens.
-    pub(crate) auth: Option<Auth>,
+    pub(crate) auth: Auth,
     /// How the disk and the missing copies develop.
     pub(crate) trends: Trends,
     /// The certificates of the listeners.

@@ -70,6 +70,16 @@ pub fn syslog_ng() -> PathBuf {
     directory.join("syslog-ng")
 }
 
+/// Returns a directory with the files of the packages in [`GATEWAYS`].
+pub fn gateways() -> PathBuf {
+    install("clients-gateways", GATEWAYS, |directory| unpack(directory, GATEWAYS))
+}
+
+/// Returns the value of `LD_LIBRARY_PATH` for the programs of unpacked packages.
+pub fn libraries(directory: &Path) -> String {
+    format!("{0}/usr/lib/{1}-linux-gnu:{0}/lib/{1}-linux-gnu", directory.display(), std::env::consts::ARCH)
+}
+
 /// Unpacks Debian's packages, and those of their dependencies that the host lacks. Installing a syslog daemon would remove
 /// that of the host.
 fn unpack(directory: &Path, packages: &[&str]) {
@@ -117,5 +127,7 @@ fn run_installer(command: &mut Command, hint: &str) {
 const MARK: &str = "installed";
 /// rsyslog with its modules and its own libraries.
 const RSYSLOG: &[&str] = &["rsyslog", "rsyslog-gnutls", "rsyslog-elasticsearch", "libestr0", "libfastjson4"];
+/// A reverse proxy, and both ends of a tunnel.
+const GATEWAYS: &[&str] = &["nginx", "openssh-client", "openssh-server"];
 /// syslog-ng with its module for HTTP.
 const SYSLOG_NG: &[&str] = &["syslog-ng-core", "syslog-ng-mod-http"];

@@ -24,7 +24,12 @@ podman images "$LOGMESH_IMAGE"
 
 step "Three nodes form a mesh, without root"
 compose up --detach
+prints '^http://127.0.0.1:3100/#token=lm_' compose run --rm -T sign-in
+prints 'needs a token' bash -c "! '$binary' status --node 3100 2>&1"
+link=$(compose run --rm -T sign-in)
+export LOGMESH_TOKEN=${link#*=}
 eventually "$binary" status --check --node 3100
+eventually "$binary" status --node 3101
 prints '^65532' podman top "$(compose ps --quiet a)" huser
 echo from-compose | "$binary" push --node 3101
 
@@ -33,7 +38,8 @@ compose down
 compose up --detach
 eventually prints from-compose "$binary" query --strict --node 3102 '{job="push"}'
 eventually "$binary" status --check --node 3100
-compose exec -T a logmesh status
+compose exec -T a logmesh status --token-file admin.token
+unset LOGMESH_TOKEN
 
 step "Two variables and a key file make a container a forwarder"
 member=(--node 3103 --token-file "$work/member/admin.token")

@@ -80,6 +80,12 @@ echo "From apt-get to the first line: $SECONDS s"
 ((SECONDS < 60))
 eventually finds a file-of-root
 
+step "Ordinary users can push, and only those who may read the journal can read"
+on a 'useradd anna; useradd --groups adm ben; echo from-anna | runuser -u anna logmesh push'
+prints 'the Unix user anna' on a '! runuser -u anna logmesh query journal-of-a 2>&1'
+for line in journal-of-a file-of-root from-anna; do prints $line on a "runuser -u ben logmesh query $line"; done
+for user in anna ben; do fails on a "runuser -u $user -- logmesh token create --right read"; done
+
 step "It goes on following the journal, and serves its manual"
 on a 'logger later-in-the-journal'
 eventually prints later-in-the-journal on a "logmesh query '{job=\"systemd-journal\"}'"

@@ -155,7 +155,7 @@ const CRATES: &[Layered] = &[
     Layered { path: "node/admin", layers: ADMIN, shared_types: &[], methods_min: 0 },
 ];
 
-const ACCESS: Layers = &[("rights", "failures grant lost"), ("credentials", "token files oidc")];
+const ACCESS: Layers = &[("rights", "failures grant lost socket"), ("credentials", "token files oidc users")];
 const INTAKE: Layers = &[("basics", "rules"), ("forwarders", "forwarders forwarding"), ("entrances", "intake listen")];
 const ADMIN: Layers =
     &[("state", "views dashboards rules quotes archive services"), ("work", "changes objects transfer jobs")];

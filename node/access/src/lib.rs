@@ -1,12 +1,14 @@
-//! Tokens, their rights and OpenID Connect. The server applies them to requests. Credentials must never appear in logs
-//! or answers.
+//! Tokens, Unix users, their rights, and OpenID Connect. The server applies them to requests. Credentials must never appear
+//! in logs or answers.
 
 mod failures;
 mod files;
 mod grant;
 pub mod lost;
 mod oidc;
+mod socket;
 mod token;
+mod users;
 
 use std::net::IpAddr;
 use std::time::Instant;
@@ -19,11 +21,14 @@ pub use self::failures::{FAILURES_MAX, PERIOD};
 pub use self::files::{TokenFileError, TokenFiles};
 pub use self::grant::{Denied, Grant, Right, Rule, Tenants, read_selector};
 pub use self::oidc::{Exchange, Oidc, OidcError};
+pub use self::socket::{SocketOwners, UserId};
 pub use self::token::{StoredToken, TOKEN_ROWS, Token};
+pub use self::users::{LocalClient, LocalUsers};
 
-/// The state of a node that requires tokens.
+/// Decides who may use the HTTP API of a node.
 #[expect(missing_docs, reason = "the names explain themselves")]
 pub struct Auth {
+    pub tokenless: Tokenless,
     /// The token in the data directory, which is valid on this node only.
     pub admin: StoredToken,
     pub files: TokenFiles,
@@ -34,12 +39,23 @@ pub struct Auth {
     pub audit: Recorder,
 }
 
+/// What a client without a token may do.
+pub enum Tokenless {
+    /// Nothing: the node requires tokens.
+    Refused,
+    /// What its Unix user may do.
+    Users(LocalUsers),
+    /// Everything, because the operator has turned the protection off.
+    Admins,
+}
+
 impl Auth {
     /// Accepts `admin`, and the tokens of the files, the mesh and the provider.
-    pub fn new(admin: &Token, files: TokenFiles, oidc: Option<Oidc>, audit: Recorder) -> Self {
+    pub fn new(tokenless: Tokenless, admin: &Token, files: TokenFiles, oidc: Option<Oidc>, audit: Recorder) -> Self {
         let admin = StoredToken::new(admin, &Grant::admin("admin.token"));
         let now = Instant::now();
         Self {
+            tokenless,
             admin,
             files,
             oidc,
@@ -47,6 +63,11 @@ impl Auth {
             refusals: Mutex::new(Failures::new(now)),
             audit,
         }
+    }
+
+    /// Tells whether every client needs a token.
+    pub fn requires_tokens(&self) -> bool {
+        matches!(self.tokenless, Tokenless::Refused)
     }
 }
 

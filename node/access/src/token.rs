@@ -21,6 +21,11 @@ impl Token {
         parts.filter(|(id, secret)| is_id(id) && secret.len() == 40).map_or("", |(id, _)| id)
     }
 
+    /// Tells whether the text is meant as a token, even if it is cut off. Other credentials are those of other systems.
+    pub fn is_ours(&self) -> bool {
+        self.0.starts_with(PREFIX)
+    }
+
     /// Returns the whole token, including its secret.
     pub fn reveal(&self) -> &str {
         &self.0

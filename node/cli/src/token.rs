@@ -1,13 +1,14 @@
 //! `logmesh token`: creates, lists and revokes the tokens of clients.
 
 use std::io::Write;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use logmesh_api::tokens::{Grant, NewToken, PATH};
+use logmesh_runtime::config::parse_duration;
 
-use super::client::Target;
+use super::client::{Answer, Client, ClientError, Target};
 use super::output::{printable, stderr, stdout, table};
 use super::{Exit, Failure};
 
@@ -50,6 +51,12 @@ struct Create {
     /// The person or program that uses the token, for the list and the audit trail
     #[arg(long)]
     name: Option<String>,
+    /// Print a link that signs in to the page at this address with the token, instead of the token alone
+    #[arg(long, value_name = "URL")]
+    link: Option<String>,
+    /// Wait this long for a node that is starting, and for its file admin.token
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = parse_duration)]
+    wait: Duration,
     #[command(flatten)]
     target: Target,
 }
@@ -86,13 +93,31 @@ impl Create {
         ] {
             parameters.extend(values.iter().map(|value| (name, value.as_str())));
         }
-        let client = self.target.client(ANSWER_TIMEOUT)?;
-        let answer = client.post(PATH, &parameters, &[], b"")?.accepted(&client).map_err(Failure::of_arguments)?;
+        let (client, answer) = self.send(&parameters)?;
+        let answer = answer.accepted(&client).map_err(Failure::of_arguments)?;
         let created: NewToken = answer.json(&client)?;
-        writeln!(stdout(), "{}", printable(&created.token))?;
+        // Browsers do not send the fragment, so no proxy can log it.
+        let page = self.link.map(|page| format!("{}/#token=", page.trim_end_matches('/'))).unwrap_or_default();
+        writeln!(stdout(), "{page}{}", printable(&created.token))?;
         let expires = printable(&expiry(&created.grant));
         writeln!(stderr(), "Save this token now; it cannot be shown again. It expires on {expires}.")?;
         Ok(Exit::Done)
+    }
+
+    fn send(&self, parameters: &[(&str, &str)]) -> Result<(Client, Answer), ClientError> {
+        let deadline = Instant::now() + self.wait;
+        loop {
+            let client = self.target.client(ANSWER_TIMEOUT);
+            let outcome = client.and_then(|client| client.post(PATH, parameters, &[], b"").map(|it| (client, it)));
+            let is_starting = match &outcome {
+                Ok((_, answer)) => answer.status == 503,
+                Err(error) => matches!(error, ClientError::Credentials(_) | ClientError::Unreachable { .. }),
+            };
+            if !is_starting || Instant::now() >= deadline {
+                return outcome;
+            }
+            std::thread::sleep(WAIT_PAUSE);
+        }
     }
 }
 
@@ -132,8 +157,9 @@ fn expiry(grant: &Grant) -> String {
 }
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const WAIT_PAUSE: Duration = Duration::from_millis(200);
 const EXAMPLES: &str = "\
 Examples:
-  export LOGMESH_TOKEN=$(cat data/admin.token)    # each node writes an admin token to its data directory
+  export LOGMESH_TOKEN=$(cat data/admin.token)    # a node that requires tokens writes one for its admin
   logmesh token create --name vector --tenant shop --right push --expires 90d
   logmesh token create --name anna --tenant shop --right read --selector '{namespace=\"cart\"}'";

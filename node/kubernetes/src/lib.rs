@@ -162,6 +162,7 @@ impl Api {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = TlsConfig::builder().root_certs(RootCerts::from(roots)).unversioned_rustls_crypto_provider(provider);
         let config = Agent::config_builder().tls_config(tls.build()).proxy(None).http_status_as_error(false);
+        let config = config.user_agent(concat!("Logmesh/", env!("CARGO_PKG_VERSION")));
         Ok(config.timeout_connect(Some(CONNECT_TIMEOUT)).timeout_global(Some(timeout)).build().into())
     }
 

@@ -95,6 +95,8 @@ pub struct Own {
     pub oidc: OidcSettings,
     /// Whether HTTP clients need tokens.
     pub auth: AuthMode,
+    /// The Unix groups whose members may read without a token.
+    pub read_groups: Vec<String>,
     /// Whether the API may be open to a network without TLS or tokens.
     pub insecure: bool,
     /// Whether `/metrics` needs no token.
@@ -199,11 +201,11 @@ pub struct QueryLimits {
 /// When HTTP clients need tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthMode {
-    /// If the node serves a network with TLS.
+    /// If the node serves a network with TLS. On loopback, clients have the rights of their Unix users.
     Auto,
     /// Always.
     Tokens,
-    /// Never.
+    /// Never. Every client is an admin.
     None,
 }
 
@@ -291,6 +293,8 @@ impl Default for Own {
             tls: TlsFiles::default(),
             oidc: OidcSettings::default(),
             auth: AuthMode::Auto,
+            // The groups to which systemd opens the journal.
+            read_groups: ["systemd-journal", "adm", "wheel"].map(str::to_owned).into(),
             insecure: false,
             open_metrics: false,
             token_files: Vec::new(),

@@ -40,7 +40,7 @@ impl App {
             Some(advertised.clone())
         };
         let certificate = own.tls.cert.as_deref().and_then(lone_certificate).map(|der| BASE64URL_NOPAD.encode(&der));
-        self.auth.is_some().then_some(Contact { url, certificate })
+        self.auth.requires_tokens().then_some(Contact { url, certificate })
     }
 
     /// Returns some members that accept forwarders, this one first.

@@ -19,7 +19,6 @@ use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::tail;
-use crate::app::App;
 
 /// A request in progress. It is recorded when this is dropped, so a client cannot avoid its record by disconnecting.
 pub(super) struct Entry<'a> {
@@ -122,9 +121,9 @@ pub(super) fn failure(request: &Parts, id: &str, address: IpAddr, refused: &Refu
 }
 
 /// Records the parameters of a request. Refuses it if its queries cannot be recorded in full.
-pub(super) fn record_queries(app: &App, caller: &Caller, params: &Params) -> Result<(), Refused> {
+pub(super) fn record_queries(caller: &Caller, params: &Params) -> Result<(), Refused> {
     caller.audit(params);
-    if app.auth.is_none() || show_queries(params).len() <= QUERIES_BYTES_MAX {
+    if !caller.has_token || show_queries(params).len() <= QUERIES_BYTES_MAX {
         return Ok(());
     }
     Err(Refused::bad_request(format!(

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL, WWW_AUTHENTICATE};
+use axum::http::header::{AUTHORIZATION, FORWARDED, SEC_WEBSOCKET_PROTOCOL, USER_AGENT, VIA, WWW_AUTHENTICATE};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
-use logmesh_access::{Auth, Denied, FAILURES_MAX, Grant, PERIOD, Rule, StoredToken, TOKEN_ROWS, Token};
+use logmesh_access::{
+    Denied, FAILURES_MAX, Grant, LocalClient, PERIOD, Rule, StoredToken, TOKEN_ROWS, Token, Tokenless, UserId,
+};
 use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::mesh::Join;
 use tracing::warn;
@@ -23,14 +25,72 @@ use super::connections::count_as_idle;
 use super::refusal::Refused;
 use crate::app::{App, SharedApp};
 
-async fn authenticate(auth: &Auth, app: &App, request: &Parts, address: IpAddr, rule: Rule) -> Result<Grant, Refused> {
-    let credential = credential(&request.headers)?;
-    let granted = grant_of(auth, app, &credential, rule, request).await;
-    let granted = granted.and_then(|grant| app.check_validity(&grant).map(|()| grant));
-    granted.map_err(|refused| on_failure(auth, app, refused, request, (&credential, address)))
+/// Passes a request on with its [`Caller`], or refuses it.
+pub(super) async fn check(State((app, rule)): State<(SharedApp, Rule)>, request: Request, next: Next) -> Response {
+    let (mut parts, body) = request.into_parts();
+    if matches!(rule, Rule::Open | Rule::Forwarder) {
+        count_as_idle(&parts);
+        return next.run(Request::from_parts(parts, body)).await;
+    }
+    let caller = match identify(&app, &parts, rule).await {
+        Ok(caller) => caller,
+        Err(refused) => {
+            count_as_idle(&parts);
+            return challenge(refused, &parts.headers);
+        }
+    };
+    if !caller.has_token {
+        parts.extensions.insert(caller);
+        return next.run(Request::from_parts(parts, body)).await;
+    }
+    let entry = audit::Entry::begin(&app.auth, (&caller, address_of(&parts)), rule, &parts);
+    let response = if let Err(denied) = caller.grant().check(rule) {
+        Refused::from(denied).into_response()
+    } else {
+        parts.extensions.insert(caller.clone());
+        next.run(Request::from_parts(parts, body)).await
+    };
+    app.metrics.auth.forbidden.inc_by(u64::from(response.status() == StatusCode::FORBIDDEN));
+    entry.finish(response.status());
+    response
 }
 
-async fn grant_of(auth: &Auth, app: &App, credential: &str, rule: Rule, request: &Parts) -> Result<Grant, Refused> {
+/// Returns the sender of a request. One without a token meets `rule`.
+async fn identify(app: &App, request: &Parts, rule: Rule) -> Result<Caller, Refused> {
+    let has_token = || credentials(&request.headers).any(|credential| Token::from(&*credential).is_ours());
+    let grant = match &app.auth.tokenless {
+        Tokenless::Users(users) if !has_token() => users.grant(local_client(request), rule).await?,
+        Tokenless::Admins if !has_token() => Arc::new(Grant::admin("anonymous")),
+        Tokenless::Refused | Tokenless::Users(_) | Tokenless::Admins => {
+            return Ok(Caller::with_token(authenticate(app, request, rule).await?, request));
+        }
+    };
+    Ok(Caller::new(grant, request))
+}
+
+/// Returns the Unix user of the connection, unless that user only passes the request on. Nodes send to addresses that
+/// others choose, such as those of receivers, and name themselves in `User-Agent`.
+fn local_client(request: &Parts) -> LocalClient {
+    let is_mark = |name: &HeaderName| {
+        [FORWARDED, VIA].contains(name) || name == "x-real-ip" || name.as_str().starts_with("x-forwarded-")
+    };
+    let is_node =
+        |agent: &HeaderValue| agent.as_bytes().get(..8).is_some_and(|it| it.eq_ignore_ascii_case(b"logmesh/"));
+    if request.headers.keys().any(is_mark) || request.headers.get(USER_AGENT).is_some_and(is_node) {
+        return LocalClient::Deputy;
+    }
+    request.extensions.get::<UserId>().map_or(LocalClient::Unknown, |user| LocalClient::User(*user))
+}
+
+async fn authenticate(app: &App, request: &Parts, rule: Rule) -> Result<Grant, Refused> {
+    let credential = credential(&request.headers)?;
+    let granted = grant_of(app, &credential, rule, request).await;
+    let granted = granted.and_then(|grant| app.check_validity(&grant).map(|()| grant));
+    granted.map_err(|refused| on_failure(app, refused, request, (&credential, address_of(request))))
+}
+
+async fn grant_of(app: &App, credential: &str, rule: Rule, request: &Parts) -> Result<Grant, Refused> {
+    let auth = &app.auth;
     let token = Token::from(credential);
     if let Some(grant) = auth.files.verify(&token) {
         return Ok(grant);
@@ -58,7 +118,6 @@ async fn grant_of(auth: &Auth, app: &App, credential: &str, rule: Rule, request:
 
 /// Counts and logs a bad credential. Valid tokens are never limited, because many clients can share an address.
 pub(super) fn on_failure(
-    auth: &Auth,
     app: &App,
     refused: Refused,
     request: &Parts,
@@ -68,44 +127,13 @@ pub(super) fn on_failure(
         return refused;
     }
     app.metrics.auth.failures.inc();
-    if !auth.failures.lock().admit(address, Instant::now()) {
+    if !app.auth.failures.lock().admit(address, Instant::now()) {
         let sentence = format!("more than {FAILURES_MAX} bad tokens from this address in a minute: {refused}");
         return Refused::new(StatusCode::TOO_MANY_REQUESTS, sentence).retry_after(PERIOD);
     }
     warn!(%address, reason = %refused, "authentication failed");
-    auth.audit.record(audit::failure(request, Token::from(credential).id(), address, &refused));
+    app.auth.audit.record(audit::failure(request, Token::from(credential).id(), address, &refused));
     refused
-}
-
-/// Passes a request on with its [`Caller`], or refuses it.
-pub(super) async fn check(State((app, rule)): State<(SharedApp, Rule)>, request: Request, next: Next) -> Response {
-    let (mut parts, body) = request.into_parts();
-    let Some(auth) = &app.auth else {
-        parts.extensions.insert(Caller::new(Arc::new(Grant::admin("anonymous")), &parts));
-        return next.run(Request::from_parts(parts, body)).await;
-    };
-    if matches!(rule, Rule::Open | Rule::Forwarder) {
-        count_as_idle(&parts);
-        return next.run(Request::from_parts(parts, body)).await;
-    }
-    let address = address_of(&parts);
-    let caller = match authenticate(auth, &app, &parts, address, rule).await {
-        Ok(grant) => Caller::new(Arc::new(grant), &parts),
-        Err(refused) => {
-            count_as_idle(&parts);
-            return challenge(refused, &parts.headers);
-        }
-    };
-    let entry = audit::Entry::begin(auth, (&caller, address), rule, &parts);
-    let response = if let Err(denied) = caller.grant().check(rule) {
-        Refused::from(denied).into_response()
-    } else {
-        parts.extensions.insert(caller.clone());
-        next.run(Request::from_parts(parts, body)).await
-    };
-    app.metrics.auth.forbidden.inc_by(u64::from(response.status() == StatusCode::FORBIDDEN));
-    entry.finish(response.status());
-    response
 }
 
 impl App {
@@ -116,7 +144,7 @@ impl App {
         }
         let is_revoked = |id: &String| {
             let is_shared = self.policies.watch().borrow().get(&format!("{TOKEN_ROWS}{id}")).is_some();
-            !is_shared && self.auth.as_ref().is_none_or(|auth| !auth.files.has(id))
+            !is_shared && !self.auth.files.has(id)
         };
         if grant.id.as_ref().is_some_and(is_revoked) { Err(unauthorized("this token was revoked")) } else { Ok(()) }
     }
@@ -128,13 +156,22 @@ pub(super) fn address_of(request: &Parts) -> IpAddr {
     peer.map_or(IpAddr::from([0; 4]), |peer| peer.ip().to_canonical())
 }
 
-/// Returns a bearer token (RFC 6750), or the password of basic authentication (RFC 7617).
+/// Returns the credential of a request.
 pub(super) fn credential(headers: &HeaderMap) -> Result<String, Refused> {
-    let mut values = headers.get_all(AUTHORIZATION).iter();
-    let (value, None) = (values.next(), values.next()) else {
+    if headers.get_all(AUTHORIZATION).iter().nth(1).is_some() {
         return Err(Refused::bad_request("the header Authorization must appear only once"));
-    };
-    let credential = value.and_then(|value| {
+    }
+    credentials(headers).next().ok_or_else(|| {
+        unauthorized(
+            "this node needs a token: send it as `Authorization: Bearer TOKEN`, or as the password of basic \
+             authentication (for logmesh commands: --token or LOGMESH_TOKEN)",
+        )
+    })
+}
+
+/// Returns the bearer tokens (RFC 6750), the passwords of basic authentication (RFC 7617), and the token of a WebSocket.
+fn credentials(headers: &HeaderMap) -> impl Iterator<Item = String> {
+    let authorizations = headers.get_all(AUTHORIZATION).iter().filter_map(|value| {
         let (scheme, rest) = value.to_str().ok()?.split_once(' ')?;
         if scheme.eq_ignore_ascii_case("basic") {
             let pair = String::from_utf8(BASE64.decode(rest.trim().as_bytes()).ok()?).ok()?;
@@ -142,12 +179,7 @@ pub(super) fn credential(headers: &HeaderMap) -> Result<String, Refused> {
         }
         scheme.eq_ignore_ascii_case("bearer").then(|| rest.trim().to_owned())
     });
-    credential.or_else(|| websocket_credential(headers)).ok_or_else(|| {
-        unauthorized(
-            "this node needs a token: send it as `Authorization: Bearer TOKEN`, or as the password of basic \
-             authentication (for logmesh commands: --token or LOGMESH_TOKEN)",
-        )
-    })
+    authorizations.chain(websocket_credential(headers))
 }
 
 /// Returns the token in the subprotocol `bearer.TOKEN`. Browsers cannot set other headers of a WebSocket. A subprotocol

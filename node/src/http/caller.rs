@@ -19,10 +19,12 @@ use super::params::Params;
 use super::refusal::Refused;
 use super::tail;
 
-/// A client that has the right to use a route. On a node that requires no tokens, every client is an admin.
+/// A client that has the right to use a route.
 #[derive(Clone)]
 pub(super) struct Caller {
     grant: Arc<Grant>,
+    /// Whether the rights come from a token. Only such requests are audited.
+    pub(super) has_token: bool,
     /// The values of `X-Scope-OrgID`.
     requested: Vec<String>,
     /// The parameters for the audit trail, if the URL does not contain all of them.
@@ -36,7 +38,18 @@ pub(super) struct Caller {
 impl Caller {
     pub(super) fn new(grant: Arc<Grant>, request: &Parts) -> Self {
         let requested = named_tenants(request);
-        Self { grant, requested, audited: Arc::default(), is_exempt: Arc::default(), is_accepted: Arc::default() }
+        let (audited, is_exempt, is_accepted) = <_>::default();
+        Self { grant, has_token: false, requested, audited, is_exempt, is_accepted }
+    }
+
+    /// Returns a caller whose rights come from a token.
+    pub(super) fn with_token(grant: Grant, request: &Parts) -> Self {
+        Self { has_token: true, ..Self::new(Arc::new(grant), request) }
+    }
+
+    /// Returns the name of the token or the person, for what they save.
+    pub(super) fn author(&self) -> Option<String> {
+        self.has_token.then(|| self.grant.name.clone())
     }
 
     /// Returns the caller of a request. Fails on a route that is open to all clients.

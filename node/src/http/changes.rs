@@ -86,11 +86,12 @@ pub(super) struct By(pub(super) Author);
 impl FromRequestParts<SharedApp> for By {
     type Rejection = Refused;
 
-    async fn from_request_parts(request: &mut Parts, app: &SharedApp) -> Result<Self, Refused> {
+    async fn from_request_parts(request: &mut Parts, _: &SharedApp) -> Result<Self, Refused> {
+        let caller = Caller::of(request)?;
         let claimed = request.headers.get(USER_HEADER).and_then(|name| name.to_str().ok());
-        let user = match claimed.filter(|name| app.auth.is_none() && !name.is_empty()) {
+        let user = match claimed.filter(|name| !caller.has_token && !name.is_empty()) {
             Some(name) => format!("{name:.USER_CHARS_MAX$} (unverified)"),
-            None => format!("{:.USER_CHARS_MAX$}", Caller::of(request)?.grant().name),
+            None => format!("{:.USER_CHARS_MAX$}", caller.grant().name),
         };
         let peer = request.extensions.get::<ConnectInfo<SocketAddr>>();
         Ok(Self(Author { user, address: peer.map(|peer| peer.ip().to_canonical().to_string()).unwrap_or_default() }))

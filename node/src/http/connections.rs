@@ -28,6 +28,7 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use logmesh_access::{SocketOwners, UserId};
 use logmesh_runtime::tls::{Acceptor, Handshake};
 use prometheus_client::metrics::counter::Counter;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
@@ -51,6 +52,8 @@ pub(crate) struct Listener {
     pub(crate) socket: TcpListener,
     /// `None` if the port serves plain HTTP.
     pub(crate) tls: Option<Acceptor>,
+    /// `None` if the Unix users of clients give no rights.
+    pub(crate) owners: Option<SocketOwners>,
 }
 
 /// The HTTP server.
@@ -69,17 +72,19 @@ pub(crate) struct Server {
 impl Server {
     /// Serves until `end`, then completes the requests in progress. A panic closes all connections, but not the port.
     pub(crate) async fn run(&mut self) {
-        let Some(listener) = &self.listener else { return };
+        let Some(listener) = &mut self.listener else { return };
         let places = Arc::new(Semaphore::new(self.connections_max));
         let idle = Arc::new(Idle::new(self.closed.clone()));
         let mut tasks = JoinSet::new();
-        while let Some((client, peer)) = self.end.run_until_cancelled(accept(&listener.socket, &places, &idle)).await {
+        while let Some((client, peer, user)) = self.end.run_until_cancelled(accept(listener, &places, &idle)).await {
             let (router, ending, draining) = (self.router.clone(), self.end.clone(), self.draining.clone());
             let (idle, tls) = (idle.clone(), listener.tls.clone());
             // The connection counts as idle only once its task runs. Otherwise the next one could replace it unread.
             tasks.spawn(async move {
                 let (activity, used) = (Activity::new(idle), CancellationToken::new());
-                Connection { router, peer, activity, ending, draining, used, defect: None }.run(client, tls).await;
+                Connection { router, peer, user, activity, ending, draining, used, defect: None }
+                    .run(client, tls)
+                    .await;
             });
             while tasks.try_join_next().is_some() {}
         }
@@ -97,9 +102,9 @@ pub(super) fn count_as_idle(request: &Parts) {
 }
 
 /// Accepts the next connection. At the limit, closes an idle connection, or waits until one ends.
-async fn accept(listener: &TcpListener, places: &Arc<Semaphore>, idle: &Idle) -> (Client, SocketAddr) {
+async fn accept(listener: &mut Listener, places: &Arc<Semaphore>, idle: &Idle) -> (Client, SocketAddr, Option<UserId>) {
     let (socket, peer) = loop {
-        match listener.accept().await {
+        match listener.socket.accept().await {
             Ok(accepted) => break accepted,
             // The client has hung up already.
             Err(error) if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset) => {}
@@ -110,7 +115,8 @@ async fn accept(listener: &TcpListener, places: &Arc<Semaphore>, idle: &Idle) ->
             }
         }
     };
-    (Client::new(socket, find_place(places, idle).await), peer)
+    let user = listener.owners.as_mut().and_then(|owners| owners.client_of(&socket));
+    (Client::new(socket, find_place(places, idle).await), peer, user)
 }
 
 async fn find_place(places: &Arc<Semaphore>, idle: &Idle) -> OwnedSemaphorePermit {
@@ -130,6 +136,8 @@ async fn find_place(places: &Arc<Semaphore>, idle: &Idle) -> OwnedSemaphorePermi
 struct Connection {
     router: Router,
     peer: SocketAddr,
+    /// The Unix user of the client, when the connection was accepted.
+    user: Option<UserId>,
     activity: Arc<Activity>,
     ending: CancellationToken,
     draining: CancellationToken,
@@ -235,6 +243,9 @@ impl Connection {
         self.used.cancel();
         let is_http2 = request.version() == Version::HTTP_2;
         request.extensions_mut().insert(ConnectInfo(self.peer));
+        if let Some(user) = self.user {
+            request.extensions_mut().insert(user);
+        }
         request.extensions_mut().insert(Arc::downgrade(&busy));
         let request = request.map(|body| Arriving::new(body, Arc::downgrade(&busy)));
         let Ok(mut response) = TowerToHyperService::new(self.router).call(request).await;

@@ -84,14 +84,14 @@ async fn look_up<T: Send + 'static>(
     caller: &Caller,
     find: impl FnOnce(Dashboards<'_>) -> Result<T, DashboardError> + Send + 'static,
 ) -> Answer<T> {
-    let (client, table) = (client_of(app, caller, caller.scope()?.tenants), app.policies.table());
+    let (client, table) = (client_of(caller, caller.scope()?.tenants), app.policies.table());
     let found = spawn_blocking(move || find(Dashboards::of(&table, &client))).await;
     Ok(SortedJson(found.map_err(|_| PolicyError::Stopping)??))
 }
 
 /// Plans the edit on the state machine's table, so that no other change on this node comes between.
 async fn change(app: &App, caller: &Caller, edit: Edit) -> Answer<Saved> {
-    let (client, node) = (client_of(app, caller, vec![caller.writable_tenant()?]), app.node);
+    let (client, node) = (client_of(caller, vec![caller.writable_tenant()?]), app.node);
     let (tell, told) = oneshot::channel();
     let rows = move |replica: &Replica, now| {
         let (saved, rows) = Dashboards::of(replica.policies(), &client).edit(&edit, Writer::of(replica, node, now))?;
@@ -104,9 +104,9 @@ async fn change(app: &App, caller: &Caller, edit: Edit) -> Answer<Saved> {
     Ok(SortedJson(saved))
 }
 
-fn client_of(app: &App, caller: &Caller, tenants: Vec<String>) -> Client {
+fn client_of(caller: &Caller, tenants: Vec<String>) -> Client {
     let grant = Grant::clone(caller.grant());
-    Client { tenants, author: app.auth.as_ref().map(|_| grant.name.clone()), grant }
+    Client { tenants, author: caller.author(), grant }
 }
 
 impl From<DashboardError> for Refused {

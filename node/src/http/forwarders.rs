@@ -89,12 +89,12 @@ pub(super) async fn batches(State(app): State<SharedApp>, request: Request) -> R
 
 /// Returns the tokens of a node that accepts forwarders, or why it accepts none.
 pub(super) fn accepting(app: &App) -> Result<&Auth, Refused> {
-    let sentence = match &app.auth {
-        _ if app.config.is_forwarder() => "this node is a forwarder itself; ask a member",
-        Some(auth) => return Ok(auth),
-        None => {
-            "this member needs no tokens, so every forwarder could read and delete all logs; set http.auth to tokens"
-        }
+    let sentence = if app.config.is_forwarder() {
+        "this node is a forwarder itself; ask a member"
+    } else if app.auth.requires_tokens() {
+        return Ok(&app.auth);
+    } else {
+        "only a member that requires tokens accepts forwarders; set http.auth to tokens"
     };
     Err(Refused::new(StatusCode::CONFLICT, sentence))
 }
@@ -141,10 +141,7 @@ fn identify(app: &App, parts: &Parts) -> Result<Identity, Refused> {
 
 fn unauthorized(app: &App, parts: &Parts, sentence: &str) -> Refused {
     let refused = Refused::new(StatusCode::UNAUTHORIZED, sentence);
-    match &app.auth {
-        Some(auth) => super::auth::on_failure(auth, app, refused, parts, ("", address_of(parts))),
-        None => refused,
-    }
+    super::auth::on_failure(app, refused, parts, ("", address_of(parts)))
 }
 
 async fn read_enrolment(body: Body) -> Result<Enrolment, Refused> {

@@ -55,7 +55,7 @@ fn origin_of(url: &str) -> Option<String> {
 }
 
 fn oidc(app: &App) -> Option<&Oidc> {
-    app.auth.as_ref()?.oidc.as_ref()
+    app.auth.oidc.as_ref()
 }
 
 /// Maximum size of the form. The refresh tokens of some providers have several kilobytes.

@@ -15,6 +15,7 @@ use axum::{Extension, Router};
 use futures::FutureExt;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
+use logmesh_access::UserId;
 use logmesh_api::slices::CATEGORIZE;
 use logmesh_mcp::{Node, Reply};
 
@@ -53,6 +54,10 @@ async fn read(router: Router, outer: Arc<Parts>, target: String) -> Result<Reply
     }
     if let Some(address) = outer.extensions.get::<ConnectInfo<SocketAddr>>() {
         request = request.extension(*address);
+    }
+    // A token, which a header for WebSockets can also carry, replaces the rights of the user.
+    if let Some(user) = outer.extensions.get::<UserId>().filter(|_| Caller::of(&outer).is_ok_and(|it| !it.has_token)) {
+        request = request.extension(*user);
     }
     let request = request.body(Body::empty()).map_err(|error| format!("the query cannot be sent: {error}"))?;
     let Ok(response) = TowerToHyperService::new(router).call(request).await;

@@ -69,8 +69,8 @@ pub(super) async fn change(
             break;
         }
     }
-    audit::record_queries(&app, &caller, &audited)?;
-    let (done, author) = (objects.len(), app.auth.as_ref().map(|_| caller.grant().name.clone()));
+    audit::record_queries(&caller, &audited)?;
+    let (done, author) = (objects.len(), caller.author());
     batch::commit(&app.services, Batch { objects, remove }, author).await?;
     Ok(SortedJson(BatchProgress { done }))
 }

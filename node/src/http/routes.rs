@@ -29,7 +29,7 @@ type Routes = Vec<(&'static str, MethodRouter<SharedApp>)>;
 pub(crate) fn router(app: SharedApp) -> Router {
     let (mut router, mut routes) = (Router::new(), table(&app));
     routes.dedup_by(|next, kept| next.pattern == kept.pattern && next.path != kept.path);
-    let with_tokens = routes.iter().filter(|route| app.auth.is_some() && route.group.rule != Rule::Open);
+    let with_tokens = routes.iter().filter(|route| app.auth.requires_tokens() && route.group.rule != Rule::Open);
     let access = Access::new(&app.config.own, with_tokens.map(|route| route.pattern).collect());
     for Route { group: Group { rule, is_unaudited, needs_member }, pattern: path, handlers, .. } in routes {
         let handlers = if is_unaudited { handlers.route_layer(from_fn(audit::exempt)) } else { handlers };

@@ -106,7 +106,7 @@ async fn save(
     check_name(&namespace).map_err(|why| Refused::bad_request(format!("namespace: {why}")))?;
     let parsed = app.queries.run_blocking(move || Group::parse(&bytes)).await?;
     let mut group = parsed.map_err(|errors| Refused::bad_request(errors.to_string()))?;
-    audit::record_queries(&app, &caller, &audit::with_group(Params::default(), &group.spec))?;
+    audit::record_queries(&caller, &audit::with_group(Params::default(), &group.spec))?;
     let place = StoredGroup::new(tenant, namespace, group.spec.clone(), None);
     let (known, is_edit) = (replaced(&app, &caller, &place, &headers)?, headers.contains_key(IF_MATCH));
     if !params.flag(AS_WRITTEN.0)?
@@ -119,7 +119,7 @@ async fn save(
     let earlier = known.as_ref().filter(|known| is_edit && known.selector == scope.selector).map(|known| &known.spec);
     let range = range_of_words(&app, &params, &scope.tenants)?;
     let spec = Translator { queries: &app.queries, scope: &scope, range, earlier }.translate(group).await?.spec;
-    audit::record_queries(&app, &caller, &audit::with_group(Params::default(), &spec))?;
+    audit::record_queries(&caller, &audit::with_group(Params::default(), &spec))?;
     // A translation takes too long to hold the turn, so the conditions are checked again.
     let _turn = app.policies.operator_turn().await;
     let known = replaced(&app, &caller, &place, &headers)?;

@@ -48,7 +48,7 @@ pub(super) async fn save(
         selector,
         team: grant.selector.clone(),
         expression: capture.expression.clone(),
-        author: app.auth.as_ref().map(|_| grant.name.clone()),
+        author: caller.author(),
         saved: rfc3339(Clock::timestamp()),
         ..SavedField::default()
     };

@@ -44,7 +44,7 @@ pub(super) async fn add(
         covers_mesh: tenant == "default" && grant.has(Right::Admin),
         tenant,
         selector,
-        author: app.auth.as_ref().map(|_| grant.name.clone()),
+        author: caller.author(),
         ..Silence::default()
     };
     let silence = silences::define(&new, owner, Clock::timestamp())?;

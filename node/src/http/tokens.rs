@@ -22,7 +22,7 @@ use crate::app::SharedApp;
 pub(super) async fn whoami(State(app): State<SharedApp>, caller: Caller) -> SortedJson<Identity> {
     let trace_url =
         Some(app.config.own.trace_url.clone()).filter(|url| !url.is_empty() && caller.grant().has(Right::Read));
-    SortedJson(Identity { authenticated: app.auth.is_some(), trace_url, grant: show(caller.grant()) })
+    SortedJson(Identity { authenticated: app.auth.requires_tokens(), trace_url, grant: show(caller.grant()) })
 }
 
 /// `GET /logmesh/v1/tokens`

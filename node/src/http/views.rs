@@ -40,7 +40,7 @@ pub(super) async fn save(
         selector: grant.selector.clone(),
         name,
         parameters: read_parameters(params.required("parameters")?),
-        author: app.auth.as_ref().map(|_| grant.name.clone()),
+        author: caller.author(),
         saved: rfc3339(Clock::timestamp()),
     };
     let saved = view.clone();

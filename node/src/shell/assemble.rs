@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use logmesh_access::{Auth, Oidc, Token, TokenFiles};
+use logmesh_access::{Auth, Oidc, Token, TokenFiles, Tokenless};
 use logmesh_admin::Services;
 use logmesh_admin::changes::discards;
 use logmesh_admin::transfers::Transfers;
@@ -49,8 +49,8 @@ pub(super) struct Components {
     pub(super) settings: MeshSettings,
     /// What the last run has saved about other nodes.
     pub(super) seen: Seen,
-    /// The admin token, those in files, and the provider. `None` if clients need no tokens.
-    pub(super) auth: Option<(Token, TokenFiles, Option<Oidc>)>,
+    /// The rights without a token, the admin token, those in files, and the provider.
+    pub(super) auth: (Tokenless, Token, TokenFiles, Option<Oidc>),
     pub(super) certificates: Expiries,
     /// See [`JoinWatcher::expects_others`].
     pub(super) expects_others: bool,
@@ -99,8 +99,9 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let audit = AuditTrail::start(&jobs, config.own.name.clone(), mesh.clone(), policies.clone(), watched());
     let queries = Arc::new(QueryService::new(coordinator, &policies, &joined, &metrics, &config).with_rules(discards));
     let history = super::alerts::start_history(&jobs, &config, &mesh, &policies, watched());
+    let (tokenless, admin, files, oidc) = auth;
     let app = Arc::new(App {
-        auth: auth.map(|(admin, files, oidc)| Auth::new(&admin, files, oidc, audit.recorder.clone())),
+        auth: Auth::new(tokenless, &admin, files, oidc, audit.recorder.clone()),
         trends: Trends::new(config.alerts.watch_after),
         certificates: components.certificates,
         intake: Arc::new(intake.with_forwarding(forwarding.clone()).with_held(held)),

@@ -5,58 +5,46 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use logmesh_access::{TOKEN_FILE, Token};
+use logmesh_access::{LocalUsers, TOKEN_FILE, Token, Tokenless};
 use logmesh_runtime::config::{AuthMode, Own};
-use tracing::{info, warn};
+use tracing::info;
 
-use super::open::KEY_FILE;
-
-/// The protection of the HTTP API.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Exposure {
-    /// The API is on loopback, or has TLS and tokens, or the operator has accepted the risk.
-    Chosen { needs_tokens: bool },
-    /// An earlier release has served this data directory without protection. Its clients must keep working.
-    Inherited { needs_tokens: bool },
+/// Returns what clients without a token may do, or `None` if the node must not start.
+pub(super) fn decide(own: &Own) -> Option<Tokenless> {
+    let is_loopback = own.http.ip().to_canonical().is_loopback();
+    let is_protected = !is_loopback && own.tls.is_on() && own.auth != AuthMode::None;
+    if !is_loopback && !is_protected && !own.insecure {
+        return None;
+    }
+    Some(if is_protected || own.auth == AuthMode::Tokens || own.oidc.is_on() || !own.token_files.is_empty() {
+        Tokenless::Refused
+    } else if is_loopback && own.auth == AuthMode::Auto {
+        Tokenless::Users(LocalUsers::new(own))
+    } else {
+        Tokenless::Admins
+    })
 }
 
-impl Exposure {
-    /// Returns `None` if the node must not start. Must be called before the store is created.
-    pub(super) fn of(own: &Own) -> Option<Self> {
-        // A store without a key was copied or restored, so it has no clients yet.
-        let has = |name: &str| own.data.join(name).exists();
-        Self::decide(own, has("store") && has(KEY_FILE) && !has(MARKER_FILE))
+/// Returns the admin token of the node. Only a node that requires tokens writes one.
+pub(super) fn admin_token_in(data: &Path, tokenless: &Tokenless) -> io::Result<Token> {
+    let path = data.join(TOKEN_FILE);
+    match tokenless {
+        Tokenless::Refused => admin_token(&path),
+        Tokenless::Users(_) | Tokenless::Admins => Ok(read_token(&path).ok().flatten().unwrap_or_else(Token::generate)),
     }
+}
 
-    fn decide(own: &Own, is_upgraded: bool) -> Option<Self> {
-        let is_loopback = own.http.ip().to_canonical().is_loopback();
-        let is_protected = !is_loopback && own.tls.is_on() && own.auth != AuthMode::None;
-        let needs_tokens =
-            is_protected || own.auth == AuthMode::Tokens || own.oidc.is_on() || !own.token_files.is_empty();
-        if is_loopback || is_protected || own.insecure {
-            return Some(Self::Chosen { needs_tokens });
-        }
-        is_upgraded.then_some(Self::Inherited { needs_tokens })
-    }
-
-    /// Saves the decision in the data directory. Returns the node's admin token if clients need tokens.
-    pub(super) fn apply(self, data: &Path) -> io::Result<Option<Token>> {
-        let (Self::Chosen { needs_tokens } | Self::Inherited { needs_tokens }) = self;
-        match self {
-            // A node with a full disk must still start. The next start tries again.
-            Self::Chosen { .. } => _ = fs::write(data.join(MARKER_FILE), ""),
-            Self::Inherited { .. } => warn!("the HTTP API is open to the network without TLS and tokens. {ADVICE}"),
-        }
-        needs_tokens.then(|| admin_token(&data.join(TOKEN_FILE))).transpose()
-    }
+/// Returns `None` if the file is damaged.
+fn read_token(path: &Path) -> io::Result<Option<Token>> {
+    Ok(Some(Token::from(logmesh_ingest::text::read_file(path)?.trim())).filter(|token| !token.id().is_empty()))
 }
 
 /// Reads the admin token. Creates a new one if the file is missing or damaged.
 fn admin_token(path: &Path) -> io::Result<Token> {
     info!(admin_token = %path.display(), "clients need tokens; create them with `logmesh token create`");
-    match logmesh_ingest::text::read_file(path).map(|saved| Token::from(saved.trim())) {
-        Ok(token) if !token.id().is_empty() => return Ok(token),
-        Ok(_) => fs::remove_file(path)?,
+    match read_token(path) {
+        Ok(Some(token)) => return Ok(token),
+        Ok(None) => fs::remove_file(path)?,
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
@@ -70,8 +58,6 @@ pub(super) const ADVICE: &str = "These two commands turn on TLS and tokens:
   logmesh keygen --tls
   logmesh run … --tls-cert tls.crt --tls-key tls.key
 If every host on that network may read and delete all logs, add --insecure instead";
-/// An empty file. It shows that the exception for data directories of earlier releases no longer applies.
-const MARKER_FILE: &str = "safe-defaults";
 
 #[cfg(test)]
 mod tests {
@@ -79,24 +65,30 @@ mod tests {
 
     #[test]
     fn a_network_needs_tls_and_tokens_or_an_explicit_decision() {
-        let chosen = |needs_tokens| Some(Exposure::Chosen { needs_tokens });
         for (facts, auth, expected) in [
-            ("loopback", AuthMode::Auto, chosen(false)),
-            ("loopback", AuthMode::Tokens, chosen(true)),
-            ("", AuthMode::Auto, None),
-            ("", AuthMode::Tokens, None),
-            ("tls", AuthMode::None, None),
-            ("tls", AuthMode::Auto, chosen(true)),
-            ("insecure", AuthMode::Auto, chosen(false)),
-            ("insecure", AuthMode::Tokens, chosen(true)),
-            ("insecure tls", AuthMode::Auto, chosen(true)),
-            ("upgraded", AuthMode::Auto, Some(Exposure::Inherited { needs_tokens: false })),
-            ("upgraded tls", AuthMode::Auto, chosen(true)),
+            ("loopback", AuthMode::Auto, "users"),
+            ("loopback insecure", AuthMode::Auto, "users"),
+            ("loopback tls", AuthMode::Auto, "users"),
+            ("loopback", AuthMode::Tokens, "tokens"),
+            ("loopback", AuthMode::None, "admins"),
+            ("", AuthMode::Auto, "no start"),
+            ("", AuthMode::Tokens, "no start"),
+            ("tls", AuthMode::None, "no start"),
+            ("tls", AuthMode::Auto, "tokens"),
+            ("insecure", AuthMode::Auto, "admins"),
+            ("insecure", AuthMode::Tokens, "tokens"),
+            ("insecure tls", AuthMode::Auto, "tokens"),
         ] {
-            let http = if facts == "loopback" { "[::1]:1" } else { "0.0.0.0:1" }.parse().unwrap();
+            let http = if facts.contains("loopback") { "[::1]:1" } else { "0.0.0.0:1" }.parse().unwrap();
             let mut own = Own { http, auth, insecure: facts.contains("insecure"), ..Own::default() };
             own.tls.cert = facts.contains("tls").then(|| "cert".into());
-            assert_eq!(Exposure::decide(&own, facts.contains("upgraded")), expected, "{facts} {auth:?}");
+            let found = match decide(&own) {
+                None => "no start",
+                Some(Tokenless::Refused) => "tokens",
+                Some(Tokenless::Users(_)) => "users",
+                Some(Tokenless::Admins) => "admins",
+            };
+            assert_eq!(found, expected, "{facts} {auth:?}");
         }
     }
 

@@ -31,7 +31,7 @@ async fn run(app: &SharedApp) -> Outcome {
 }
 
 fn forget_deleted(app: &App) -> Result<(), ApiError> {
-    let Some((cluster, auth)) = app.forwarders.cluster.as_ref().zip(app.auth.as_ref()) else { return Ok(()) };
+    let Some(cluster) = app.forwarders.cluster.as_ref().filter(|_| app.auth.requires_tokens()) else { return Ok(()) };
     let watch = app.forwarders.keys(&app.policies).watch(&cluster.key, Clock::timestamp(), app.patience());
     let is_gone = |row: &&Row| {
         let has_ended = row.has_stopped || (app.config.kubernetes.forget_hosts && row.state(&watch) == State::Silent);
@@ -43,7 +43,7 @@ fn forget_deleted(app: &App) -> Result<(), ApiError> {
             let until = row.included_until().map_or("no time".to_owned(), rfc3339);
             let line =
                 format!("forwarder {}: forgotten, as its host is deleted; it had sent all up to {until}", row.host);
-            auth.audit.record(OwnRecord::new(Level::Warn, "forget", line).with("forwarder_id", &row.id));
+            app.auth.audit.record(OwnRecord::new(Level::Warn, "forget", line).with("forwarder_id", &row.id));
             app.forwarders.roster.lock().table.retire(row);
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::Router;
 use futures::FutureExt;
+use logmesh_access::{SocketOwners, Tokenless};
 use logmesh_runtime::config::Own;
 use logmesh_runtime::jobs::Jobs;
 use logmesh_runtime::tls::{Acceptor, Expiries, TlsError};
@@ -13,6 +14,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use tracing::warn;
 
 use super::RunError;
 use crate::app::SharedApp;
@@ -42,7 +44,7 @@ impl Port {
         let socket =
             TcpListener::bind(own.http).await.map_err(|source| RunError::Http { address: own.http, source })?;
         let address = socket.local_addr().unwrap_or(own.http);
-        Ok(Self { address, listener: Listener { socket, tls }, connections_max })
+        Ok(Self { address, listener: Listener { socket, tls, owners: None }, connections_max })
     }
 
     /// Returns the address of the page for a browser on this host.
@@ -55,7 +57,11 @@ impl Port {
         }
     }
 
-    pub(super) fn serve(self, app: &SharedApp) -> Serving {
+    pub(super) fn serve(mut self, app: &SharedApp) -> Serving {
+        if matches!(app.auth.tokenless, Tokenless::Users(_)) {
+            let explain = |error: &std::io::Error| warn!(%error, "cannot use netlink to find the Unix users of clients, so they may only push; allow AF_NETLINK, or set http.auth to tokens");
+            self.listener.owners = SocketOwners::open().inspect_err(explain).ok();
+        }
         let (closed, draining) = (app.metrics.connections_closed.clone(), app.lifecycle.draining.clone());
         let finish_max = if app.config.own.stop_delay.is_zero() { FINISH_MAX } else { DELAYED_FINISH_MAX };
         Serving { finish_max, ..self.start(&app.jobs, http::router(app.clone()), closed, draining) }

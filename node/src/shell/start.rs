@@ -22,13 +22,12 @@ use super::assemble::{Assembled, Components, assemble};
 use super::audit::AuditTrail;
 use super::collect::Collection;
 use super::descriptors::{self, Descriptors};
-use super::exposure::Exposure;
 use super::network::Network;
 use super::open::open;
 use super::secrets::{self, Secrets};
 use super::server::{self, Port, Serving};
 use super::standby::{self, Holder, Turn};
-use super::{RunError, background, forwarding, kubernetes, original, replace};
+use super::{RunError, background, exposure, forwarding, kubernetes, original, replace};
 use crate::app::SharedApp;
 
 /// A running node.
@@ -69,7 +68,7 @@ pub(super) async fn start(
     rejoin: bool,
     mut stop: impl Future<Output = ()> + Unpin,
 ) -> Result<Option<Running>, RunError> {
-    let exposure = Exposure::of(&config.own).ok_or(RunError::Exposed { address: config.own.http })?;
+    let tokenless = exposure::decide(&config.own).ok_or(RunError::Exposed { address: config.own.http })?;
     if config.is_forwarder() {
         config.isolate();
     }
@@ -88,7 +87,7 @@ pub(super) async fn start(
     let (store, identity, recovered, contacts, changes) = opened.expect("opening does not panic")?;
     // The first poll installs the handlers of signals. Without them, SIGTERM would kill a node that has reported to be ready.
     stop.now_or_never();
-    let admin = exposure.apply(&config.own.data).map_err(RunError::AdminToken)?;
+    let admin = exposure::admin_token_in(&config.own.data, &tokenless).map_err(RunError::AdminToken)?;
     let node = identity.node();
     let after_leave = after_leave(&config, recovered.has_left(node), rejoin)?;
     let zone = kubernetes::zone::take(&mut config, recovered.row(node).map(|row| row.zone)).await;
@@ -123,7 +122,7 @@ pub(super) async fn start(
     let replica = Replica::new(node, boot, machine, recovered, rand::random());
     let own = Some((node, config.own.name.clone()));
     let seen = Seen { names: contacts.names, own, last_at: contacts.last_at, ..Seen::default() };
-    let auth = admin.map(|admin| (admin, files, oidc));
+    let auth = (tokenless, admin, files, oidc);
     let components = Components {
         node,
         clock,

@@ -1,10 +1,11 @@
 // The parts of the header that show the tenant and the person who is signed in.
 
-import type { VNode } from "preact";
+import { render, type VNode } from "preact";
 import { moment, visible, zoneName } from "./format";
 import { tenant } from "./node";
 import { addressFor, place } from "./search";
 import { caller, may, session, signOut } from "./session";
+import { SignIn } from "./signin";
 
 /** Returns the address of the current place for another tenant. Loading it discards the lines of this one. */
 function addressIn(name: string): string {
@@ -78,8 +79,8 @@ export function Account(): VNode | null {
               ),
           )}
         </dl>
-        <button type="button" onClick={signOut}>
-          Sign out
+        <button type="button" onClick={session().token ? signOut : () => render(<SignIn />, document.body)}>
+          {session().token ? "Sign out" : "Use a token"}
         </button>
       </div>
     </>

@@ -42,7 +42,7 @@ export function Empty(): VNode {
   const address = /^http:\/\/(127\.0\.0\.1|localhost):3100$/.test(url) ? "" : ` --to ${url}`;
   const of = tenant.value ? ` --tenant ${shellWord(tenant.value)}` : "";
   const to = address + of;
-  const bearer = caller.value ? ' -H "Authorization: Bearer $LOGMESH_TOKEN"' : "";
+  const bearer = caller.value?.authenticated ? ' -H "Authorization: Bearer $LOGMESH_TOKEN"' : "";
   const headers = bearer + (tenant.value && ` -H ${shellWord(`X-Scope-OrgID: ${tenant.value}`)}`);
   const hello = `echo "hello from $(hostname)" | logmesh push --label job=hello${to}`;
   return (
@@ -53,7 +53,7 @@ export function Empty(): VNode {
           <span class="pulse" />
           Waiting at {url}. The first line appears here as soon as it is stored.
         </p>
-        {caller.value && <Credentials flags={` --node ${url}${of}`} />}
+        {bearer && <Credentials flags={` --node ${url}${of}`} />}
         <div class="first">
           <code>{hello}</code>
           <button type="button" class="btn go" onClick={() => copy(hello, "Command")}>

@@ -15,12 +15,13 @@ interface Session extends Partial<Tokens> {
   mustAsk?: boolean;
 }
 
-/** None if the node requires no token. */
+/** None for an admin without a token. */
 export const caller = signal<Caller | null>(null);
 /** The address of a trace in the user's trace viewer, with `{id}` in place of its id. Empty if there is none. */
 export const traceUrl = signal("");
 
 const KEY = `logmesh.session:${HOME.pathname}`;
+const LINKED_TOKEN = /^#token=(\w+)$/;
 /** Pause after a renewal that has failed because the provider does not answer. */
 const RENEW_PAUSE = 5000;
 
@@ -49,7 +50,7 @@ export const mayTry = (right: string): boolean =>
 
 /** Finds out whether the page may read logs. Throws the reason if a token was refused. */
 export async function resume(): Promise<"open" | "closed" | "reloading"> {
-  const returned = await returnFromProvider();
+  const returned = takeLinkedToken() ?? (await returnFromProvider());
   if (returned) {
     save({ mustAsk: true });
     await signIn(returned);
@@ -57,14 +58,23 @@ export async function resume(): Promise<"open" | "closed" | "reloading"> {
   }
   try {
     const who = await withToken(identify);
-    caller.value = who.authenticated ? who : null;
+    caller.value = session().token || !may("admin", who) ? who : null;
     traceUrl.value = who.trace_url ?? "";
   } catch (error) {
     if (hasStatus(error, 401)) return "closed";
     // A proxy may block this route. Without a token, the first query then shows whether the node answers.
     if (session().token) throw error;
   }
+  // The refusal tells a user of the host how to get the right.
+  if (!may("read")) await send("loki/api/v1/labels", {}, session().token);
   return "open";
+}
+
+/** Returns the token in a link of `logmesh token create --link`, and removes it from the history. */
+function takeLinkedToken(): Tokens | undefined {
+  const token = LINKED_TOKEN.exec(location.hash)?.[1];
+  if (token) history.replaceState(null, "", location.pathname + location.search);
+  return token ? { token } : undefined;
 }
 
 export async function signIn(tokens: Tokens): Promise<void> {
@@ -112,5 +122,6 @@ addEventListener("storage", ({ key, oldValue, newValue }) => {
   const hasToken = (value: string | null) => !!JSON.parse(value ?? "{}").token;
   if (key === KEY && hasToken(oldValue) !== hasToken(newValue)) location.reload();
 });
+addEventListener("hashchange", () => LINKED_TOKEN.test(location.hash) && location.reload());
 // The Back button can restore a page from before the user signed out.
 addEventListener("pageshow", ({ persisted }) => persisted && caller.value && !session().token && location.reload());

@@ -41,8 +41,8 @@ export function SignIn({ reason = session().ended }: { reason?: string }): VNode
           <button class={provider ? "btn box" : "btn go"}>Sign in</button>
         </div>
         <p class="dim">
-          An administrator makes one with <code>logmesh token create --right read</code>. The first token is in the file{" "}
-          <code>admin.token</code> in the node's data directory.
+          An administrator makes one with <code>logmesh token create --right read</code>. If the node requires tokens, the
+          first one is in the file <code>admin.token</code> in its data directory.
         </p>
       </form>
     </main>

@@ -5,11 +5,12 @@ mod baselines;
 mod files;
 mod providers;
 mod routes;
+mod users;
 
 use std::io::{Read, Write};
 use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use crate::harness::{
@@ -18,7 +19,7 @@ use crate::harness::{
 };
 
 #[test]
-fn a_network_needs_tls_and_tokens_unless_the_directory_is_from_an_earlier_release() {
+fn a_network_needs_tls_and_tokens_whatever_the_directory_has_served() {
     let _turn = Weight::Light.turn();
     let directory = tempfile::tempdir().unwrap();
     let mut plan = NodePlan::new(directory.path(), "a");
@@ -29,8 +30,6 @@ fn a_network_needs_tls_and_tokens_unless_the_directory_is_from_an_earlier_releas
         assert!(!node.wait_exit(SHORT_TIMEOUT).success() && node.log().contains("logmesh keygen --tls"));
     };
     let status = |client: &Client| eventually(SHORT_TIMEOUT, "an answer", || client.get(WHOAMI).ok()).status;
-    // A refused start must not leave a directory that the next start takes for an old one.
-    is_refused();
     is_refused();
     let node = plan.clone().with_tls().start();
     assert_eq!(status(&local.with_tls(node.plan.tls.as_ref().unwrap())), 401);
@@ -40,13 +39,24 @@ fn a_network_needs_tls_and_tokens_unless_the_directory_is_from_an_earlier_releas
     let node = NodePlan { arguments: vec!["--insecure".to_owned()], ..plan.clone() }.start();
     assert_eq!(status(&local), 200);
     drop(node);
-    std::fs::remove_file(plan.data.join("safe-defaults")).unwrap();
-    let node = plan.clone().start();
-    assert_eq!(status(&local), 200);
-    assert!(node.log().contains("open to the network without TLS and tokens"));
-    drop(node);
-    std::fs::remove_file(plan.data.join("node.key")).unwrap();
+    // The first release has left no such file.
+    _ = std::fs::remove_file(plan.data.join("safe-defaults"));
     is_refused();
+}
+
+#[test]
+fn a_script_can_wait_for_the_first_token_of_a_starting_node() {
+    let _turn = Weight::Light.turn();
+    let directory = tempfile::tempdir().unwrap();
+    let plan = NodePlan::new(directory.path(), "a").set(TOKENS[0].0, TOKENS[0].1);
+    let create = format!("token create --right read --wait 1m --link http://page/ --node {}", plan.http);
+    let mut command = Command::new(crate::harness::binary());
+    command.args(create.split(' ')).arg("--token-file").arg(plan.data.join("admin.token"));
+    let waiting = command.stdout(Stdio::piped()).spawn().unwrap();
+    let node = plan.start();
+    let link = String::from_utf8(waiting.wait_with_output().unwrap().stdout).unwrap();
+    let token = link.strip_prefix("http://page/#token=").expect(&link);
+    assert_eq!(node.client().with_token(token).json(WHOAMI)["rights"][0], "read");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
-use crate::harness::{Mesh, NodePlan, Weight, binary, free_address, skip};
+use crate::harness::{Mesh, NodePlan, Weight, binary, free_address, is_root, skip};
 use crate::installed;
 
 #[test]
@@ -189,6 +189,15 @@ fn people_sign_in_with_a_token_or_a_provider() {
         *plan = plan.clone().set("LOGMESH_HTTP_TOKEN_FILES", &format!("{}=read:shop", file.display()));
     });
     run_script("login", &mut mesh);
+}
+
+#[test]
+fn users_of_the_host_see_what_they_may_read_or_sign_in_with_a_link() {
+    let _turn = Weight::Alone.turn();
+    if !is_root() {
+        return skip("clients can run as other users only with root");
+    }
+    run_script("users", &mut Mesh::start(1, &[("LOGMESH_HTTP_READ_GROUPS", "daemon")]));
 }
 
 #[test]

@@ -91,6 +91,7 @@ impl Provider {
         let client_secret = secret.map_err(|error| invalid("oidc.client_secret_file", &error))?;
         let config = Agent::config_builder()
             .tls_config(tls.for_requests())
+            .user_agent(concat!("Logmesh/", env!("CARGO_PKG_VERSION")))
             .http_status_as_error(false)
             .max_redirects(0)
             .max_idle_connections(0)

@@ -9,7 +9,7 @@ use logmesh_runtime::clock::Clock;
 use logmesh_runtime::proxy;
 use logmesh_runtime::tls::Connector;
 use rustls::CertificateError;
-use ureq::http::header::{AUTHORIZATION, RETRY_AFTER};
+use ureq::http::header::{AUTHORIZATION, RETRY_AFTER, USER_AGENT, VIA};
 use ureq::http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri};
 use ureq::{Agent, Body};
 
@@ -19,6 +19,8 @@ use super::address::Address;
 pub(super) struct Client {
     uri: Uri,
     headers: HeaderMap,
+    /// Whether the receiver's own headers hide that a node sends the request.
+    is_disguised: bool,
     /// `None` for the certificates of the system.
     tls: Option<Connector>,
     is_secure: bool,
@@ -79,13 +81,14 @@ impl Client {
                 return Err("headers: give only one of a password, a bearer token and Authorization".to_owned());
             }
         }
+        let is_disguised = headers.contains_key(USER_AGENT) && !headers.contains_key(VIA);
         if ca.is_some() && !address.is_secure() {
             return Err("ca: certificates need an address with https://".to_owned());
         }
         let tls = ca.map(|pem| Connector::trusting(pem).ok_or(INVALID_CA)).transpose()?;
         let is_secure = address.is_secure();
         let (uri, busy_pause) = (address.uri.clone(), Duration::ZERO);
-        Ok(Self { uri, headers, tls, is_secure, busy_pause, agent: OnceLock::new() })
+        Ok(Self { uri, headers, is_disguised, tls, is_secure, busy_pause, agent: OnceLock::new() })
     }
 
     /// Returns the values of the receiver's own headers.
@@ -101,6 +104,10 @@ impl Client {
         }
         for (name, value) in &self.headers {
             post = post.header(name, value);
+        }
+        // Nodes on this host must recognise the request, or it would have the rights of this node's Unix user.
+        if self.is_disguised {
+            post = post.header(VIA, "1.1 logmesh");
         }
         let answer = post.send(&request.body[..]);
         answer.map_or_else(|error| Outcome::failed(explain(&error)), |response| read(response, self.busy_pause))

@@ -197,7 +197,11 @@ settings! {
     /// replace a token.
     "http.tls_client_ca": own.tls.client_ca as optional_path, --"tls-client-ca FILE";
     /// Whether HTTP clients need tokens: auto, tokens or none. With auto, they do if the node serves a network with TLS.
+    /// On loopback, they then have the rights of their Unix users: root and the node's user are admins, and all may push.
+    /// With none, every client is an admin.
     "http.auth": own.auth as auth_mode, --"auth MODE";
+    /// Unix groups whose members may read all logs and the metrics without a token, on loopback with http.auth = "auto".
+    "http.read_groups": own.read_groups as list;
     /// Serve a network without TLS or tokens, so that every host on it can read and delete all logs. Behind a proxy
     /// that provides TLS, combine this with http.auth = "tokens".
     "http.insecure": own.insecure as switch, --"insecure";

@@ -28,7 +28,7 @@ async fn start(connections_max: usize) -> Served {
     let router = Router::new().route("/quick", get("quick")).route("/slow", get(slow));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let (listener, end) = (Some(Listener { socket: listener, tls: None }), CancellationToken::new());
+    let (listener, end) = (Some(Listener { socket: listener, tls: None, owners: None }), CancellationToken::new());
     let mut server = Server {
         listener,
         router,

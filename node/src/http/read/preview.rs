@@ -26,7 +26,7 @@ pub(in super::super) async fn preview(State(app): State<SharedApp>, request: Htt
     let body = read_form(body, GROUP_BYTES_MAX).await?;
     let request = ReadRequest::read(&app, HttpRequest::from_parts(parts, Body::empty())).await?;
     let group = app.queries.run_blocking(move || Group::parse(&body)).await?.map_err(bad_request)?;
-    audit::record_queries(&app, &request.caller, &audit::with_group(request.params.clone(), &group.spec))?;
+    audit::record_queries(&request.caller, &audit::with_group(request.params.clone(), &group.spec))?;
     app.queries.refuse_while_looking()?;
     // Every source is silent in the future.
     let (range, now) = (request.range(SINCE)?, Clock::timestamp());
@@ -39,7 +39,7 @@ pub(in super::super) async fn preview(State(app): State<SharedApp>, request: Htt
         (scope.selector, scope.owner) = (Some(team.clone()), Some(team.clone()));
     }
     let group = Translator { queries: &app.queries, scope: &scope, range, earlier: None }.translate(group).await?;
-    audit::record_queries(&app, &request.caller, &audit::with_group(request.params.clone(), &group.spec))?;
+    audit::record_queries(&request.caller, &audit::with_group(request.params.clone(), &group.spec))?;
     let replay = Replay::new(&app.queries, &scope, range);
     let (preview, completeness) = replay.run(group, app.config.alerts.late_max).await;
     request.answer_bare(json!(preview), &completeness)

@@ -47,7 +47,7 @@ impl ReadRequest {
         let form = read_form(body, FORM_BYTES_MAX).await?;
         let params = Params::read(&parts.uri, &form);
         let caller = Caller::of(&parts)?;
-        let recorded = audit::record_queries(app, &caller, &params);
+        let recorded = audit::record_queries(&caller, &params);
         let mut scope = caller.scope()?;
         scope.awaits_forwarders = params.first("strict") == Some("forwarders");
         let strict = scope.awaits_forwarders || params.flag("strict")?;

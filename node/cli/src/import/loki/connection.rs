@@ -68,7 +68,7 @@ impl Connection {
         let config = Agent::config_builder()
             .proxy(proxy::for_any(&uri))
             .http_status_as_error(false)
-            .user_agent(concat!("logmesh/", env!("CARGO_PKG_VERSION")))
+            .user_agent(concat!("logmesh-import/", env!("CARGO_PKG_VERSION")))
             .timeout_connect(Some(CONNECT_TIMEOUT))
             .timeout_global(Some(ANSWER_TIMEOUT))
             .max_redirects(0);
