@@ -58,7 +58,7 @@ pub(super) struct Restore {
     /// Take back what was changed after the backup: settings, policies, and deletions that are not erased yet
     #[arg(long)]
     rewind: bool,
-    /// Only read the archive of the old mesh, and never take it over. Use it for every test with the configuration of production
+    /// Leave out the receivers of alerts, and only read the archive of the old mesh. Use it for every test
     #[arg(long, conflicts_with = "tenant")]
     drill: bool,
     /// Lengthen retentions so that all restored hours stay for at least this time, such as 7d

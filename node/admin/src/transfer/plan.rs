@@ -55,6 +55,8 @@ pub(super) struct Facts {
     pub(super) token: Option<String>,
     /// Whether the restore gives the mesh the archive of the backup.
     pub(super) joins_archive: bool,
+    /// Whether the restore is a test, which must not reach the systems of production.
+    pub(super) is_drill: bool,
 }
 
 /// The inputs of a plan.
@@ -135,6 +137,10 @@ impl Plan {
             let is_new = table.row(&row.key).is_none_or(|known| !known.includes(row));
             match Kind::of(&row.key).declared().restore {
                 Restore::Skipped => {}
+                _ if facts.is_drill && Kind::of(&row.key) == Kind::Receiver => {
+                    let note = |_| format!("{} is left out, so that the drill sends nothing to it", row.key);
+                    self.report.notes.extend(row.value.as_ref().map(note));
+                }
                 Restore::Rewound(noun) if request.rewinds && table.row(&row.key).is_some() => {
                     self.rewind(table, (noun, &row.key), Some(row), facts.now);
                 }

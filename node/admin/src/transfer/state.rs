@@ -84,7 +84,7 @@ pub async fn restore_state(
         None => Takeover::prepare(services, backup, request, role).await?,
         Some(_) => Takeover::default(),
     };
-    let facts = facts(services, token, takeover.id.is_some()).await?;
+    let facts = facts(services, token, takeover.id.is_some(), role).await?;
     let mut plan = Plan::new(&snapshot(services).await?, takeover.state.as_ref().unwrap_or(backup), request, &facts);
     plan.report.notes.extend(takeover.notes.iter().cloned());
     if plan.deletions_afterwards > ROWS_MAX {
@@ -110,12 +110,17 @@ pub async fn restore_state(
     Ok(plan.report)
 }
 
-async fn facts(services: &Services, token: Option<String>, joins_archive: bool) -> Result<Facts, TransferError> {
+async fn facts(
+    services: &Services,
+    token: Option<String>,
+    joins_archive: bool,
+    role: Role,
+) -> Result<Facts, TransferError> {
     let inventory = inventory(services).await.map_err(|error| TransferError::Unavailable(error.to_string()))?;
     let oldest = inventory.sources.keys().find(|id| id.class() == Class::DEFAULT).map(|id| id.window);
     let holders = |replica: &Replica, _| replica.members_table().members().filter(|row| row.weight > 0).count();
     let holders = services.mesh.ask(holders).await.ok_or(PolicyError::Stopping)? as u64;
-    Ok(Facts { now: Clock::timestamp(), holders, oldest, token, joins_archive })
+    Ok(Facts { now: Clock::timestamp(), holders, oldest, token, joins_archive, is_drill: role == Role::Drill })
 }
 
 async fn restore_retentions(services: &Services, turn: &Turn<'_>, plan: &mut Plan) -> Result<(), TransferError> {

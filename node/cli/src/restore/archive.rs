@@ -39,7 +39,8 @@ impl Archiving {
             return Err(Failure::NotDone(why.to_owned()));
         }
         let offer = offer.unwrap_or_default();
-        let Some(location) = offer.location else { return Ok(Self::default()) };
+        let drill = flags.drill.then_some("drill");
+        let Some(location) = offer.location else { return Ok(Self { wanted: drill, ..Self::default() }) };
         // The row of the backup wins, if it has one.
         chosen.state.policies.merge(offer.id.map(|id| PolicyRow::new(ID_KEY, id)));
         let joins = offer.takeover && (flags.drill || flags.has_policies());
@@ -49,7 +50,7 @@ impl Archiving {
             printable(&location)
         );
         Ok(Self {
-            wanted: if flags.drill { Some("drill") } else { takes.then_some("take") },
+            wanted: drill.or(takes.then_some("take")),
             question: takes.then_some(question),
             has_location: true,
             is_in_place: (joins || offer.used) && contents.is_archive && site.location().to_string() == location,

@@ -4,6 +4,24 @@ use super::{HOUR, ask, count, delete, push_hour, run_to_end};
 use crate::harness::{LONG_TIMEOUT, Mesh, Weight, eventually, now_nanos};
 
 #[test]
+fn a_drill_gets_the_alerts_of_production_but_not_its_receivers() {
+    let _turn = Weight::Light.turn();
+    let [old, new] = [(); 2].map(|()| Mesh::start(1, &[]));
+    let (place, pager) = (old.directory().join("backups"), crate::harness::webhook::Webhook::start());
+    push_hour(&old.client(0), now_nanos(), 2, 10);
+    old.client(0).run(&format!("alerts receiver add pager --webhook {}", pager.url()));
+    old.client(0).run("alerts add Failures {app=`a`} --above 0");
+    old.client(0).run(&format!("backup --to {}", place.display()));
+    let restore = |flags: &str| new.client(0).run(&format!("restore --from {}{flags}", place.display()));
+    let has_pager = || new.client(0).run("alerts receiver list").contains("pager");
+    let said = restore(" --drill");
+    assert!(!has_pager() && said.contains("pager is left out"), "{said}");
+    assert!(new.client(0).run("alerts list").contains("Failures"));
+    restore("");
+    assert!(has_pager());
+}
+
+#[test]
 fn a_restore_selects_tenants_and_hours_and_loses_no_old_hour_silently() {
     let _turn = Weight::Light.turn();
     let (old, mut new, now) = (Mesh::start(1, &[]), Mesh::start(1, &[("LOGMESH_RETENTION", "2d")]), now_nanos());

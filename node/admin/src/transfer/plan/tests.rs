@@ -181,7 +181,7 @@ fn request() -> StateRequest {
 
 fn facts() -> Facts {
     let (oldest, token) = (Some(Window(NOW.0 - 48)), Some("mine".to_owned()));
-    Facts { now: NOW.start(), holders: 3, oldest, token, joins_archive: false }
+    Facts { now: NOW.start(), holders: 3, oldest, token, joins_archive: false, is_drill: false }
 }
 
 const NOW: Window = Window(500_000);
