@@ -48,7 +48,7 @@ pub struct StoredToken(pub String);
 impl StoredToken {
     /// Hashes `token` with a new salt.
     pub fn new(token: &Token, grant: &Grant) -> Self {
-        let salt = HEXLOWER.encode(&rand::random::<[u8; 16]>());
+        let salt = format!("{CHECKED_MARK}{}", HEXLOWER.encode(&rand::random::<[u8; 16]>()));
         let grant = serde_json::to_string(grant).expect("plain fields can be written as JSON");
         Self(format!("1 {salt} {} {grant}", token.hash(&salt)))
     }
@@ -62,6 +62,11 @@ impl StoredToken {
     /// Returns the grant, unless a later release has written it in a form that this one does not know.
     pub fn grant(&self) -> Option<Grant> {
         serde_json::from_str(self.fields()?[2]).ok()
+    }
+
+    /// Tells whether a node that checks the users of its host has made the token.
+    pub fn has_checked_maker(&self) -> bool {
+        self.fields().is_some_and(|[salt, ..]| salt.starts_with(CHECKED_MARK))
     }
 
     fn fields(&self) -> Option<[&str; 3]> {
@@ -78,6 +83,8 @@ impl From<&str> for StoredToken {
 
 /// The prefix of the keys of tokens among the policies. The id follows it.
 pub const TOKEN_ROWS: &str = logmesh_runtime::policies::kinds::Kind::Token.prefix();
+/// Begins each salt. Those of releases before 0.4.0 have only hexadecimal digits.
+const CHECKED_MARK: char = 'u';
 /// Lets people and secret scanners recognise a token.
 const PREFIX: &str = "lm_";
 
@@ -105,6 +112,8 @@ mod tests {
         let verify = |row: &str| StoredToken::from(row).verify(&"secret".into());
         assert_eq!(serde_json::to_string(&verify(&row)).unwrap(), grant);
         assert_eq!(verify(&row.replace(":5}", ":5,\"network\":\"10.0.0.0/8\"}")), None);
+        assert!(!StoredToken::from(&*row).has_checked_maker());
+        assert!(StoredToken::new(&Token::generate(), &Grant::admin("")).has_checked_maker());
         assert_eq!(verify(&row.replacen('1', "2", 1)), None);
     }
 }

@@ -1,6 +1,6 @@
 //! Collects the state of a node and its mesh, for `logmesh status`.
 
-use logmesh_access::{Grant, Right, StoredToken};
+use logmesh_access::{Grant, Right, StoredToken, TOKEN_ROWS};
 use logmesh_alerts::silences;
 use logmesh_api::archive::Archive;
 use logmesh_api::hosts::Forwarding;
@@ -107,8 +107,10 @@ async fn unsafe_past(app: &App, grant: &Grant) -> (Vec<String>, Vec<OlderToken>)
     let SavedSecrets { members, tokens, .. } = saved.ok().flatten().unwrap_or_default();
     let (waiting, seen) = (&members.unwrap_or_default() - &app.gossip.peers_with_secret(), app.seen.borrow().clone());
     let (table, now) = (app.policies.table(), Clock::timestamp());
-    let rows = tokens.iter().filter(|_| grant.has(Right::Admin)).filter_map(|key| table.get(key));
-    let grants = rows.filter_map(|row| StoredToken::from(row).grant());
+    // A stranger could write any row while a member let it join, so the mark alone does not suffice.
+    let is_older = |(key, row): &(&str, &str)| tokens.contains(*key) || !StoredToken::from(*row).has_checked_maker();
+    let rows = table.with_prefix(TOKEN_ROWS).filter(|_| grant.has(Right::Admin)).filter(is_older);
+    let grants = rows.filter_map(|(_, row)| StoredToken::from(row).grant());
     let older = grants.filter(|token| token.expires.is_none_or(|expires| expires > now)).map(|token| OlderToken {
         rights: token.rights.iter().map(|right| right.name().to_owned()).collect(),
         id: token.id.unwrap_or_default(),

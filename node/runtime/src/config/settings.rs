@@ -157,7 +157,7 @@ settings! {
     "node.seeds": own.seeds as list, --"seed HOST:PORT";
     /// File with the mesh secret, made once by `logmesh keygen` and copied to every host. To change the secret, add
     /// the new one as a second line on every node and restart them in any order. Then remove the old line and
-    /// restart them again.
+    /// restart them again. Without this file, the node has a private secret, which only the nodes of its Unix user share.
     "node.secret_file": own.secret_file as optional_path, --"secret-file FILE";
     /// Name of this node in messages and in `logmesh status`. The host name if empty.
     "node.name": own.name as text, --"name NAME";
