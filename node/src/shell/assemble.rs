@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use logmesh_access::{Auth, Oidc, Token, TokenFiles, Tokenless};
+use logmesh_access::Auth;
 use logmesh_admin::Services;
 use logmesh_admin::changes::discards;
 use logmesh_admin::transfers::Transfers;
@@ -22,6 +22,7 @@ use logmesh_runtime::jobs::Jobs;
 use logmesh_runtime::limits::Limiter;
 use logmesh_runtime::mesh::Join;
 use logmesh_runtime::metrics::Metrics;
+use logmesh_runtime::recorder::Recorder;
 use logmesh_runtime::shared_settings::SharedSettings;
 use logmesh_runtime::tls::Expiries;
 use logmesh_store::Store;
@@ -49,8 +50,8 @@ pub(super) struct Components {
     pub(super) settings: MeshSettings,
     /// What the last run has saved about other nodes.
     pub(super) seen: Seen,
-    /// The rights without a token, the admin token, those in files, and the provider.
-    pub(super) auth: (Tokenless, Token, TokenFiles, Option<Oidc>),
+    /// Needs the recorder of the audit trail, which needs the state machine.
+    pub(super) auth: Box<dyn FnOnce(Recorder) -> Auth + Send>,
     pub(super) certificates: Expiries,
     /// See [`JoinWatcher::expects_others`].
     pub(super) expects_others: bool,
@@ -99,9 +100,8 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let audit = AuditTrail::start(&jobs, config.own.name.clone(), mesh.clone(), policies.clone(), watched());
     let queries = Arc::new(QueryService::new(coordinator, &policies, &joined, &metrics, &config).with_rules(discards));
     let history = super::alerts::start_history(&jobs, &config, &mesh, &policies, watched());
-    let (tokenless, admin, files, oidc) = auth;
     let app = Arc::new(App {
-        auth: Auth::new(tokenless, &admin, files, oidc, audit.recorder.clone()),
+        auth: auth(audit.recorder.clone()),
         trends: Trends::new(config.alerts.watch_after),
         certificates: components.certificates,
         intake: Arc::new(intake.with_forwarding(forwarding.clone()).with_held(held)),

@@ -1,7 +1,7 @@
 //! Starts the parts of a node in order, and stops them in the opposite order.
 
 use futures::FutureExt;
-use logmesh_access::{Oidc, TokenFiles};
+use logmesh_access::{Auth, Oidc, TokenFiles};
 use logmesh_intake::forwarding::Session;
 use logmesh_intake::listen::{self, Sockets};
 use logmesh_protocol::config::AfterLeave;
@@ -122,7 +122,7 @@ pub(super) async fn start(
     let replica = Replica::new(node, boot, machine, recovered, rand::random());
     let own = Some((node, config.own.name.clone()));
     let seen = Seen { names: contacts.names, own, last_at: contacts.last_at, ..Seen::default() };
-    let auth = (tokenless, admin, files, oidc);
+    let auth = Box::new(move |audit| Auth::new(tokenless, &admin, files, oidc, audit));
     let components = Components {
         node,
         clock,
