@@ -11,7 +11,7 @@ use clap::builder::ArgPredicate;
 use clap::{ArgGroup, Args};
 use logmesh_api::deletions::{
     DeleteRequest, DeleteStatus, ERASE_PATH, EXAMPLES_MAX, ErasureStatus, PATH, PREVIEW_PATH, Preview, RequestProgress,
-    STATUS_PATH, count_query,
+    STATUS_PATH, count_query, moved_query,
 };
 use logmesh_api::status::{Member, MemberState};
 use logmesh_ingest::text::{read_all, read_line};
@@ -307,15 +307,15 @@ impl Node<'_> {
         struct Sample {
             value: (f64, String),
         }
-        let query = match parse(logql) {
-            Ok(Expr::Log(log)) => count_query(log, range.start, range.end),
+        let (moved, query) = match parse(logql) {
+            Ok(Expr::Log(log)) => (moved_query(&log), count_query(log, range.start, range.end)),
             Ok(Expr::Metric(_)) => {
                 return Err(Failure::Usage(
                     "a metric query selects no entries; use one such as '{app=\"web\"}'".into(),
                 ));
             }
             // The node explains the error.
-            Err(_) => logql.to_owned(),
+            Err(_) => (None, logql.to_owned()),
         };
         let time = range.end.as_nanos().to_string();
         let answer = self.ask("/loki/api/v1/query", &[("query", &query), ("time", &time)]);
@@ -325,7 +325,11 @@ impl Node<'_> {
         let answer = answer.map_err(|error| located(logql, error))?;
         let reply: Reply = answer.json(&self.client)?;
         let count = reply.data.result.first().and_then(|sample| sample.value.1.parse().ok()).unwrap_or(0);
-        let examples = if count > 0 { self.examples(logql, range)? } else { Vec::new() };
+        let mut examples = Vec::new();
+        let queries = [Some(logql.to_owned()), moved.map(|moved| Expr::Log(moved).to_string())];
+        for query in queries.iter().flatten().filter(|_| count > 0) {
+            examples.extend(self.examples(query, range)?);
+        }
         Ok(Preview { count: Some(count), complete: answer.complete != Some(false), examples })
     }
 

@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Response};
 use logmesh_access::Right;
 use logmesh_api::deletions::{
     EXAMPLES_MAX, ErasureStage, ErasureStatus, NodeRemains, Preview, RemainsReason, RequestProgress, count_query,
+    moved_query,
 };
 use logmesh_logql::{Encoding, Expr, LogExpr, QueryParams, QueryResult, parse, write_streams};
 use logmesh_protocol::deletion::DeletionId;
@@ -147,13 +148,19 @@ async fn search(
     };
     let newest =
         QueryParams { limit: EXAMPLES_MAX, ..QueryParams::range(start, end.saturating_add(nanosecond), nanosecond) };
-    let mut examples = String::new();
-    if let (QueryResult::Streams(streams), _) = app.queries.evaluate(scope, &Expr::Log(log), &newest).await? {
-        let range = Params::default().with("start", &rfc3339(start)).with("end", &rfc3339(end));
-        let shown = streams.iter().flat_map(|stream| &stream.entries).map(|entry| entry.timestamp.as_nanos());
-        caller.audit(&shown.fold(range, |params, nanos| params.with("shown", &nanos.to_string())));
-        write_streams(&mut examples, &streams, Encoding::default());
+    let (mut streams, mut examples, moved) = (Vec::new(), String::new(), moved_query(&log));
+    for log in [Some(log), moved].into_iter().flatten() {
+        // Each request shows only a few lines, because the audit trail lacks its query.
+        if streams.is_empty()
+            && let (QueryResult::Streams(found), _) = app.queries.evaluate(scope, &Expr::Log(log), &newest).await?
+        {
+            streams = found;
+        }
     }
+    let range = Params::default().with("start", &rfc3339(start)).with("end", &rfc3339(end));
+    let shown = streams.iter().flat_map(|stream| &stream.entries).map(|entry| entry.timestamp.as_nanos());
+    caller.audit(&shown.fold(range, |params, nanos| params.with("shown", &nanos.to_string())));
+    write_streams(&mut examples, &streams, Encoding::default());
     let examples = serde_json::from_str(&examples).unwrap_or_default();
     Ok(Preview { count: Some(count), complete: completeness.complete, examples })
 }

@@ -52,7 +52,10 @@ fn retention_classes_and_deletions_select_by_labels_that_become_metadata() {
     }
     client.push(&json!({"l0": "v"}), [json!([now_nanos().to_string(), "plain", {"z": "erased"}])]);
     let lines = || Vec::from_iter(find_all(client, ALL).lines.into_keys());
-    assert!(delete(&node, "{z=`hidden`} --since 1h --yes", "").unwrap().starts_with("1 entry"));
+    for flags in ["--secret --dry-run", "--yes"] {
+        let said = delete(&node, &format!("{{z=`hidden`}} --since 1h {flags}"), "").unwrap();
+        assert!(said.starts_with("1 entry") && said.contains("} hidden"), "{said}");
+    }
     assert_eq!(
         (lines(), count(client, ALL)),
         (["erased", "kept", "plain", "secret-value"].map(String::from).into(), 4)
