@@ -36,5 +36,6 @@ topics! {
     Receivers = "guides/receivers",
     Retention = "guides/retention",
     Rules = "guides/troubleshooting#logs-are-missing-after-a-change",
+    Sockets = "reference/protocols#losses-of-sockets",
     Tokens = "guides/tokens",
 }

@@ -62,6 +62,8 @@ pub struct Status {
     pub doubtful_times: Vec<DoubtfulTimes>,
     /// The received records that were cut at a limit, since the start of the node.
     pub cut_records: Vec<CutRecords>,
+    /// What the sockets for syslog, GELF and Forward have dropped, since the start of the node.
+    pub socket_drops: Vec<SocketDrops>,
     /// What decides when records expire.
     pub expiry: Expiry,
     /// The retention classes whose disk budgets this node exceeds by much.
@@ -223,6 +225,20 @@ pub struct CutRecords {
     /// Number of records.
     pub records: u64,
     /// The time since the last of them arrived.
+    pub last_seconds_ago: f64,
+}
+
+/// The messages or connections that the sockets of one protocol have dropped for one reason.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(default)]
+pub struct SocketDrops {
+    /// The protocol, such as `syslog+udp`.
+    pub protocol: String,
+    /// The reason, as in `logmesh_listener_dropped_total`.
+    pub reason: String,
+    /// Their number.
+    pub count: u64,
+    /// The time since the last of them.
     pub last_seconds_ago: f64,
 }
 

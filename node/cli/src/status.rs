@@ -10,6 +10,7 @@ mod jobs;
 mod problems;
 mod rules;
 mod secrets;
+mod sockets;
 mod times;
 
 use std::io::Write;
@@ -125,6 +126,7 @@ fn show(mesh: &Mesh, paint: Paint) -> String {
     text.push_str(&alerts::show(&mesh.alerts));
     text.extend(mesh.doubtful_times.iter().map(|times| times::show(times, paint)));
     text.extend(mesh.cut_records.iter().map(|cuts| cuts::show(cuts, paint)));
+    text.extend(mesh.socket_drops.iter().map(|drops| sockets::show(drops, paint)));
     text.extend(mesh.collect.iter().map(collect::show));
     text
 }

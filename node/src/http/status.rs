@@ -6,7 +6,7 @@ use logmesh_api::archive::Archive;
 use logmesh_api::hosts::Forwarding;
 use logmesh_api::status::{
     Balance, CutRecords, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, MemberState, NodeState, OlderToken,
-    RefusedPeer, Repair, Segment, SegmentTotals, ShorterRetention, Status, Store,
+    RefusedPeer, Repair, Segment, SegmentTotals, ShorterRetention, SocketDrops, Status, Store,
 };
 use logmesh_intake::rules::idle;
 use logmesh_protocol::id::NodeId;
@@ -76,6 +76,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         collect: collection(app, grant),
         doubtful_times: doubtful_times(app),
         cut_records: cut_records(app),
+        socket_drops: socket_drops(app),
         expiry,
         exceeded_budgets: exceeded.map(retention::show).collect(),
         archive: archive_for(app, grant).await,
@@ -196,6 +197,16 @@ fn cut_records(app: &App) -> Vec<CutRecords> {
         limits: cuts.limits.into_iter().map(str::to_owned).collect(),
         records: cuts.records,
         last_seconds_ago: cuts.last.elapsed().as_secs_f64(),
+    });
+    rows.collect()
+}
+
+fn socket_drops(app: &App) -> Vec<SocketDrops> {
+    let rows = app.metrics.listeners.drops().into_iter().map(|(protocol, reason, count, last)| SocketDrops {
+        protocol: protocol.to_owned(),
+        reason: reason.to_owned(),
+        count,
+        last_seconds_ago: last.elapsed().as_secs_f64(),
     });
     rows.collect()
 }

@@ -28,6 +28,7 @@ pub(super) fn problems(mesh: &Mesh) -> Problems {
     let mut problems = own_problems(mesh);
     problems.add(Topic::Jobs, mesh.jobs.iter().filter_map(super::jobs::problem));
     problems.add(Topic::Collection, mesh.collect.iter().flat_map(shared::collection).map(|it| printable(&it)));
+    problems.add(Topic::Sockets, mesh.socket_drops.iter().filter_map(super::sockets::problem));
     problems.add(Topic::Kubernetes, mesh.kubernetes_problems.iter().map(|problem| printable(problem)));
     problems.add(Topic::Disk, super::balance::problem(mesh));
     problems.add(Topic::Archive, mesh.archive.iter().flat_map(|archive| &archive.problems).map(|it| printable(it)));
@@ -186,6 +187,11 @@ mod tests {
                 mesh.drops = serde_json::from_str(drops).unwrap();
             }),
             ("`logmesh status` on b (zzzzzzzz) has the numbers", |mesh| mesh.members[1].drops_nearly_all = true),
+            ("dropped messages: gelf+udp: overflow (7, ", |mesh| {
+                let drops = r#"[{"protocol":"gelf+udp","reason":"overflow","count":7},{"reason":"forbidden"},
+                    {"reason":"malformed","last_seconds_ago":601}]"#;
+                mesh.socket_drops = serde_json::from_str(drops).unwrap();
+            }),
             ("has left the mesh; stop it", |mesh| mesh.state = NodeState::Left),
             ("store.disk_reserve (2.0 GiB)", |mesh| {
                 (mesh.disk.state, mesh.disk.reserve_bytes) = (DiskState::Full, 2 << 30);

@@ -1,5 +1,9 @@
 //! The metrics of the listeners for syslog, GELF and Forward.
 
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -10,6 +14,8 @@ use prometheus_client::registry::Registry;
 #[derive(Default)]
 pub struct Listeners {
     dropped: Family<ByReason, Counter>,
+    /// The time of the last drop for each protocol and reason.
+    last: Mutex<BTreeMap<(&'static str, &'static str), Instant>>,
     pub connections: Gauge,
 }
 
@@ -30,5 +36,15 @@ impl Listeners {
 
     pub fn on_dropped(&self, protocol: &'static str, reason: &'static str, count: u64) {
         self.dropped.get_or_create(&ByReason { protocol, reason }).inc_by(count);
+        if count > 0 {
+            self.last.lock().insert((protocol, reason), Instant::now());
+        }
+    }
+
+    /// Returns the protocol and the reason of each kind of drop, with its number and its last time.
+    pub fn drops(&self) -> Vec<(&'static str, &'static str, u64, Instant)> {
+        let count = |protocol, reason| self.dropped.get_or_create(&ByReason { protocol, reason }).get();
+        let last = self.last.lock().clone();
+        last.into_iter().map(|((protocol, reason), last)| (protocol, reason, count(protocol, reason), last)).collect()
     }
 }

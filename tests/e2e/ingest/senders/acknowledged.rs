@@ -40,6 +40,16 @@ fn a_record_that_is_too_old_for_its_class_is_refused_or_stored() {
 }
 
 #[test]
+fn the_status_reports_a_message_that_a_socket_has_dropped() {
+    let _turn = Weight::Light.turn();
+    let (_directory, node, address) = start(&["syslog+tcp"], |plan| plan.set("LOGMESH_COPIES", "1"));
+    node.client().run("status --check");
+    connect(address).write_all(b"99999999 <13>a message that is too large").unwrap();
+    let said = eventually(LONG_TIMEOUT, "the check fails", || node.client().try_run("status --check").err());
+    assert!(said.contains("syslog+tcp: malformed (1, "), "{said}");
+}
+
+#[test]
 fn a_document_or_an_event_that_is_sent_again_with_its_id_counts_once() {
     let _turn = Weight::Light.turn();
     let (_directory, mut node, address) = start(&["forward+tcp"], |plan| plan);
