@@ -249,7 +249,7 @@ settings! {
     "listen.tls_client_ca": listen.tls_client_ca as optional_path, --"listen-client-ca FILE";
     /// Maximum connections of each endpoint. Further ones are closed.
     "listen.connections_max": listen.connections_max as count in 1..=100000;
-    /// Maximum size of a message over TCP or TLS, before and after decompression. Larger ones are dropped.
+    /// Maximum size of a message over TCP or TLS, and of each event in a Forward chunk. Larger ones are dropped.
     "listen.message_bytes_max": listen.message_bytes_max as size in "64KiB"..="256MiB";
     /// Time zone of syslog timestamps that have none, such as Europe/Berlin. That of this host if empty.
     "listen.syslog_timezone": listen.syslog_timezone as text;
