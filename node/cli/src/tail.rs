@@ -128,13 +128,14 @@ impl Follow<'_> {
         loop {
             let connected_at = Instant::now();
             let lost = session.show(&mut socket, !told.is_empty())?;
+            let start = session.position.resume(Source::Connection, now().as_nanos());
             // A node can accept connections and close each of them at once. Give its reason only once.
             if lost != told || connected_at.elapsed() > RECONNECT_MAX {
-                warn(&format!("the connection was lost ({lost}); connecting again"));
+                let from = entries::local_time(start);
+                warn(&format!("the connection was lost ({lost}); connecting again, for entries dated {from} or later"));
                 told = lost;
             }
             sleep(RECONNECT_PAUSE);
-            let start = session.position.resume(Source::Connection, now().as_nanos());
             let gave_up = Instant::now() + RECONNECT_MAX;
             socket = loop {
                 match self.connect(&client, logql, start, self.limit) {
