@@ -57,15 +57,25 @@ pub(super) async fn check(State((app, rule)): State<(SharedApp, Rule)>, request:
 
 /// Returns the sender of a request. One without a token meets `rule`.
 async fn identify(app: &App, request: &Parts, rule: Rule) -> Result<Caller, Refused> {
-    let has_token = || credentials(&request.headers).any(|credential| Token::from(&*credential).is_ours());
     let grant = match &app.auth.tokenless {
-        Tokenless::Users(users) if !has_token() => users.grant(local_client(request), rule).await?,
-        Tokenless::Admins if !has_token() => Arc::new(Grant::admin("anonymous")),
+        Tokenless::Users(users) if !has_token(&request.headers) => users.grant(local_client(request), rule).await?,
+        Tokenless::Admins if !has_token(&request.headers) => Arc::new(Grant::admin("anonymous")),
         Tokenless::Refused | Tokenless::Users(_) | Tokenless::Admins => {
             return Ok(Caller::with_token(authenticate(app, request, rule).await?, request));
         }
     };
     Ok(Caller::new(grant, request))
+}
+
+/// Tells whether the client has sent a token, even in a form that the node cannot use, such as Elasticsearch's `ApiKey`.
+fn has_token(headers: &HeaderMap) -> bool {
+    let has_whole = |text: &[u8]| {
+        let text = String::from_utf8_lossy(text);
+        text.split(|it: char| !it.is_ascii_alphanumeric() && it != '_').any(|word| !Token::from(word).id().is_empty())
+    };
+    let mut words = headers.get_all(AUTHORIZATION).iter().flat_map(|value| value.as_bytes().split(|it| *it == b' '));
+    credentials(headers).any(|credential| Token::from(&*credential).is_ours())
+        || words.any(|word| has_whole(word) || BASE64.decode(word).is_ok_and(|decoded| has_whole(&decoded)))
 }
 
 /// Returns the Unix user of the connection, unless that user only passes the request on. Nodes send to addresses that

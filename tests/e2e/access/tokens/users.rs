@@ -150,17 +150,24 @@ fn a_token_counts_where_none_is_required_and_other_credentials_do_not() {
         let mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", mode)]);
         let node = mesh.client(0);
         let token = node.output_of("token create --right push --tenant shop").unwrap();
-        let push =
-            |client: &Client, headers: &[_]| client.post("/logmesh/v1/lines?app=a", headers, b"x").unwrap().status;
+        let push = |client: &Client, headers: &[(&str, &str)]| {
+            client.post("/logmesh/v1/lines?app=a", headers, b"x").unwrap().status
+        };
         assert_eq!(push(&node.with_token(&token), &[]), 204);
         assert_eq!(push(&node.with_token(&token[..40]), &[]), 401);
         assert_eq!(node.with_token(&token).get(QUERY).unwrap().status, 403);
+        let (token, encoded) = (token.trim(), |text: String| data_encoding::BASE64.encode(text.as_bytes()));
+        let basic = format!("Basic {}", encoded(format!("{token}:")));
+        let key = format!("ApiKey {}", encoded(format!("id:{token}")));
+        for unusable in [token, &format!("Token {token}"), &format!("Bearer {token:?}"), &basic, &key] {
+            assert_eq!(push(&node, &[("authorization", unusable)]), 401, "{unusable}");
+        }
         assert_eq!(count(&node, "{app=`a`}"), 0);
         assert!(node.run("query --tenant shop {app=`a`}").contains("} x"));
-        for leftover in ["Basic dXNlcjpwYXNzd29yZA==", "Bearer glc_eyJvIjoi.x", "ApiKey aWQ6a2V5"] {
+        for leftover in ["Basic dXNlcjpwYXNzd29yZA==", "Bearer glc_eyJvIjoi.x", "ApiKey aWQ6a2V5", "Token helm_1"] {
             assert_eq!(push(&node, &[("authorization", leftover)]), 204, "{leftover}");
         }
-        assert_eq!(count(&node, "{app=`a`}"), 3);
+        assert_eq!(count(&node, "{app=`a`}"), 4);
     }
 }
 
