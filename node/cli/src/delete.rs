@@ -14,6 +14,7 @@ use logmesh_api::deletions::{
     STATUS_PATH, count_query, moved_query,
 };
 use logmesh_api::status::{Member, MemberState};
+use logmesh_ingest::moved::MOVED_LABELS;
 use logmesh_ingest::text::{read_all, read_line};
 use logmesh_logql::{Expr, parse};
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -132,7 +133,12 @@ impl Delete {
         if self.text.is_some() {
             writeln!(stdout(), "{TEXT_NOTICE}")?;
         }
-        let has_entries = self.show_entries(&range, self.preview(node, logql, &range)?)?;
+        let preview = self.preview(node, logql, &range)?;
+        let has_moved = preview.examples.iter().any(|example| example["stream"].get(MOVED_LABELS).is_some());
+        let has_entries = self.show_entries(&range, preview)?;
+        if has_moved && self.text.is_none() {
+            warn(MOVED_NOTICE);
+        }
         let older = (self.text.is_none() && !self.has_start.0).then(|| self.older(node, logql, range.start)).flatten();
         let later = (self.text.is_none() && self.period.to.is_none()).then(|| self.later(node, logql)).flatten();
         older.iter().chain(&later).for_each(|left| warn(left));
@@ -467,6 +473,8 @@ Examples:
 const ALWAYS: &str = "36500d";
 const TEXT_NOTICE: &str = "Besides the following entries, this covers those that have the text in an escaped form or lack the label \
     service_name. Its erasure also blanks the text in the audit trail, alerts, views, dashboards, silences and baselines.";
+const MOVED_NOTICE: &str = "a limit has turned the labels in logmesh_moved into metadata. The deletion selects by them, but a query \
+    needs a filter for them, as in '{app=\"web\"} | team=\"a\"'";
 /// How far back the command looks for older entries. By default, a query can cover ten years.
 const OLDER_DAYS_MAX: u64 = 3_600;
 /// The times that count as ahead, up to the greatest `limits.future_max`.
