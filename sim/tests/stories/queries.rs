@@ -30,6 +30,25 @@ fn answers_stay_sound_if_damage_is_found_between_survey_and_scan() {
     assert_promises_kept(world);
 }
 
+#[test]
+fn a_node_that_accepts_a_loss_gets_the_batch_from_a_holder_that_returns() {
+    let mut world = mesh(3);
+    write(&mut world, &[0], 20);
+    let (segment, seq) = world.corrupt(0).expect("others have a copy");
+    (1..3).for_each(|other| world.crash(other));
+    world.send_input(0, Input::Verified { segment, damaged: SeqSet::from_range(seq..seq + 1), whole: false });
+    world.run_for(secs(10));
+    assert_eq!(replica(&world, 0).lost().len(), 1);
+    world.send_input(0, Input::AcceptLoss);
+    world.run_for(secs(1));
+    restart(&mut world, 0);
+    assert!(replica(&world, 0).quarantined().is_empty());
+    (1..3).for_each(|other| world.start(other));
+    world.run_for(secs(90));
+    assert!(world.host(0).disk.has_intact(segment, seq));
+    assert_promises_kept(world);
+}
+
 /// A node that has left no longer has the segments that it wrote, so it must not answer for them. (Regression test for
 /// seed 11.)
 #[test]
