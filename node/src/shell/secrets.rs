@@ -31,7 +31,7 @@ impl Secrets {
         let private = config.secrets.is_empty().then(private::obtain);
         let mut saved = before.clone().unwrap_or_else(|| SavedSecrets {
             private: Some(Secret::development().reveal()),
-            expects_tokens: !recovered.state.is_empty() || recovered.policies.iter().any(|shard| !shard.is_empty()),
+            expects_tokens: !recovered.is_new() || recovered.policies.iter().any(|shard| !shard.is_empty()),
             ..SavedSecrets::default()
         });
         let last = std::mem::replace(&mut saved.private, private.as_ref().map(Secret::reveal));
@@ -41,7 +41,7 @@ impl Secrets {
             saved.former.push(last);
             saved.members = None;
         }
-        let is_alone = recovered.state.is_empty() || Recovered::has_been_alone(&recovered.state);
+        let is_alone = recovered.is_new() || Recovered::has_been_alone(&recovered.state);
         // On a network, the source of a datagram can be forged.
         if is_alone || !config.own.mesh.ip().is_loopback() {
             (saved.former, saved.members) = (Vec::new(), None);

@@ -6,7 +6,7 @@ use logmesh_intake::forwarding::Session;
 use logmesh_intake::listen::{self, Sockets};
 use logmesh_protocol::config::AfterLeave;
 use logmesh_protocol::id::Boot;
-use logmesh_protocol::replica::{Recovered, Replica};
+use logmesh_protocol::replica::Replica;
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::config::Config;
@@ -100,10 +100,7 @@ pub(super) async fn start(
     }
     let port = Port::bind(&config.own, tls, descriptors.connections).await?;
     let sockets = Sockets::bind(&config, descriptors.senders, &jobs, &certificates).await?;
-    // The state after a loss lists only batches. It is no evidence of members that may use a former secret.
-    let stateless =
-        recovered.is_new().then(|| Recovered { policies: recovered.policies.clone(), ..Recovered::default() });
-    let secrets = Secrets::choose(&config, &store, stateless.as_ref().unwrap_or(&recovered))?;
+    let secrets = Secrets::choose(&config, &store, &recovered)?;
     let network = Network::start(&config, identity, boot, &secrets).await?;
     network.gossip.set_contacts(contacts.addresses);
     if !config.replace.is_empty() && !config.own.seeds.is_empty() && contacts.names.is_empty() {
