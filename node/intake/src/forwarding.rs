@@ -24,10 +24,11 @@ use logmesh_runtime::policies::PolicyTable;
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 pub use self::enrol::{EnrolError, enrol};
+pub use self::saved::has_terms;
 pub use self::session::Session;
 use crate::rules::PREFIX;
 use crate::rules::idle::Matches;
@@ -136,7 +137,7 @@ impl Forwarding {
 
     /// Returns the longest time for which the mesh may keep records.
     pub(crate) fn mesh_retention(&self) -> Duration {
-        self.terms.borrow().as_ref().map_or(UNKNOWN_RETENTION, |terms| Duration::from_secs(terms.retention_seconds))
+        self.terms.borrow().as_ref().map_or(Duration::ZERO, |terms| Duration::from_secs(terms.retention_seconds))
     }
 
     /// Returns the rules of the mesh.
@@ -144,9 +145,9 @@ impl Forwarding {
         self.rules.subscribe()
     }
 
-    /// Waits until the terms are known, but only during the first seconds after the start.
-    pub(crate) async fn wait_for_terms(&self) {
-        _ = timeout_at(self.started + RULES_WAIT, self.terms.subscribe().wait_for(Option::is_some)).await;
+    /// Waits until the terms are known, and their rules apply.
+    pub async fn wait_for_terms(&self) {
+        _ = self.terms.subscribe().wait_for(Option::is_some).await;
     }
 
     /// Notes that records were stored.
@@ -247,14 +248,10 @@ impl Drop for Waiting<'_> {
 
 /// Maximum copies that a push can ask for: one on the forwarder, and two on members.
 pub const COPIES_MAX: u8 = 3;
-/// The retention that a forwarder assumes for its mesh until it has enrolled.
-const UNKNOWN_RETENTION: Duration = Duration::from_hours(3660 * 24);
 /// How long a push waits for its copies on members.
 const COPIES_WAIT: Duration = Duration::from_secs(5);
 /// How long the status waits for the latest batches to be counted.
 const COUNT_WAIT: Duration = Duration::from_secs(2);
-/// How long after its start a forwarder without terms holds records back, so that rules can redact them.
-const RULES_WAIT: Duration = Duration::from_secs(5);
 /// Maximum time for which a stopping forwarder delivers.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
 /// The same on a short-lived host. Kubernetes kills a process 30 seconds after its signal.

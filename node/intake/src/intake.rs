@@ -33,7 +33,7 @@ use self::enforce::{Rules, charge_waste, enforce};
 pub use self::error::IntakeError;
 pub use self::held::Held;
 pub use self::known::Known;
-use crate::forwarding::Forwarding;
+use crate::forwarding::{Closed, Forwarding};
 use crate::rules::Rule;
 use crate::rules::idle::Matches;
 use crate::rules::reach::Reaches;
@@ -230,7 +230,7 @@ impl Intake {
         if state == NodeState::Left && !delivery.is_relayed {
             return Err(IntakeError::Left);
         }
-        self.forwarding.iter().try_for_each(|forwarding| forwarding.admit(&delivery.tenant))?;
+        self.check_terms(&delivery)?;
         let tenant = self.limiter.tenant(&delivery.tenant);
         tenant.check_push()?;
         Ok(Admitted {
@@ -240,6 +240,12 @@ impl Intake {
             share: self.budget.share_of(tenant.memory()),
             tenant,
         })
+    }
+
+    /// Checks whether a forwarder takes a delivery. Held records are acknowledged, and already count for its budget.
+    fn check_terms(&self, delivery: &Delivery) -> Result<(), Closed> {
+        let forwarding = self.forwarding.as_ref().filter(|_| delivery.protocol != held::PROTOCOL);
+        forwarding.map_or(Ok(()), |forwarding| forwarding.admit(&delivery.tenant))
     }
 
     /// Runs `decode` with the tenant's limits and the current time, and stores the result.
@@ -252,10 +258,8 @@ impl Intake {
         if let Some(holding) = self.must_hold().await {
             return Box::pin(self.hold(holding, admitted, decode)).await;
         }
-        if let Some(forwarding) = &self.forwarding {
-            forwarding.wait_for_terms().await;
-            forwarding.admit(&admitted.delivery.tenant)?;
-        }
+        // The terms may have arrived since the admission.
+        self.check_terms(&admitted.delivery)?;
         let (tenant, rules) = (admitted.tenant.clone(), self.rules.clone());
         let decoder = tenant.start_decoding().await?;
         let classifier = self.classifier(&tenant.name);
@@ -266,6 +270,8 @@ impl Intake {
         limits.past_max = limits.past_max.saturating_add(doubt);
         let was_held = admitted.delivery.protocol == held::PROTOCOL;
         limits.keeps_whole = was_held || rules.exist_for(&tenant.name);
+        // Held records are acknowledged, so rules may make them grow.
+        limits.chunks_bytes_max = if was_held { usize::MAX } else { limits.chunks_bytes_max };
         let (past_max, body_bytes) = (limits.past_max, admitted.body_bytes);
         let decoded = run_decoder(body_bytes, move || {
             let _decoder = decoder;

@@ -12,11 +12,11 @@ use tracing::info;
 use super::{held, kubernetes, wait_for_signal};
 use crate::app::{App, SharedApp};
 
-/// Keeps a new node from being ready before it has released its held records. A member in a pod, or with `node.stop_delay`,
+/// Keeps a new member from being ready before it has released its held records. A member in a pod, or with `node.stop_delay`,
 /// must also have met all others.
 pub(super) fn after_start(app: &SharedApp) {
     held::start(app);
-    if is_balanced(app) || app.intake.held().is_some() {
+    if is_balanced(app) || (app.intake.held().is_some() && app.forwarding.is_none()) {
         app.jobs.spawn("warm-up", app.clone(), |app| warm_up(app).boxed());
     } else {
         app.lifecycle.warm.cancel();

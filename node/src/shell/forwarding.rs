@@ -28,12 +28,14 @@ pub(super) fn start(app: &SharedApp, session: Option<Session>, holdings: Holding
     let Some((shared, session)) = app.forwarding.as_ref().map(Arc::clone).zip(session) else { return };
     app.queries.set_horizon(Horizon::OwnHost);
     app.jobs.spawn("deposit", (Depositor::default(), shared.clone()), |(job, shared)| job.run(shared).boxed());
+    let held = app.intake.held().cloned();
     let parts = Parts {
         shared,
         mesh: app.mesh.clone(),
         store: app.store.clone(),
         metrics: app.metrics.clone(),
         settings: app.settings.clone(),
+        held: Box::new(move || held.as_ref().map(|held| held.amount()).unwrap_or_default()),
         collects: app.config.collect.enabled,
     };
     app.jobs.spawn("forward", Sender::new(parts, session, holdings), |sender| sender.run().boxed());

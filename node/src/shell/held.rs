@@ -1,7 +1,7 @@
 //! Decides when a new node knows the rules of its mesh, and then releases its [held records](Held).
 //!
 //! Other new nodes cannot tell it the rules. They found a mesh together only if none of them has a seed that stays silent,
-//! because that seed may have rules.
+//! because that seed may have rules. A forwarder gets the rules with its terms.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use futures::FutureExt;
 use futures::future::join_all;
 use logmesh_gossip::{Gossip, Seed};
 use logmesh_intake::Held;
+use logmesh_intake::forwarding::has_terms;
 use logmesh_protocol::replica::{Durability, Replica};
 use logmesh_query::HOLDS_RECORDS;
 use logmesh_runtime::announce::Seen;
@@ -30,6 +31,9 @@ use crate::app::{App, SharedApp};
 /// Returns `None` if the node knows its rules. Call it before the node gossips its settings, so that no peer takes it for
 /// one that does.
 pub(super) fn open(config: &Config, store: &Store, seen: &Seen, gossip: &Gossip) -> Option<Arc<Held>> {
+    if config.is_forwarder() {
+        return Held::open(store, !has_terms(&config.own.data), TERMS_WAIT).map(Arc::new);
+    }
     let held = Held::open(store, seen.names.is_empty() && !config.own.seeds.is_empty(), JOIN_WAIT)?;
     gossip.set_fact(NEW, WAITING.to_owned()).expect("a starting node has few facts");
     Some(Arc::new(held))
@@ -48,6 +52,20 @@ pub(super) fn start(app: &SharedApp) {
 }
 
 async fn run(app: &App, held: &Held) -> Outcome {
+    match &app.forwarding {
+        Some(forwarding) => forwarding.wait_for_terms().await,
+        None => wait_for_rules(app, held).await,
+    }
+    let had_records = *held.has_records.borrow();
+    app.intake.release(held).await?;
+    set(app, HOLDS_RECORDS, None);
+    if had_records {
+        info!("the held records have passed the rules of the mesh");
+    }
+    Ok(())
+}
+
+async fn wait_for_rules(app: &App, held: &Held) {
     let mut seeds = Seeds { next_probe: Instant::now() + PROBE_PAUSE, probed: 0, is_told: false };
     loop {
         set(app, HOLDS_RECORDS, held.has_records.borrow().then(|| "1".to_owned()));
@@ -57,13 +75,6 @@ async fn run(app: &App, held: &Held) -> Outcome {
         sleep(LOOK_EVERY).await;
     }
     set(app, NEW, None);
-    let had_records = *held.has_records.borrow();
-    app.intake.release(held).await?;
-    set(app, HOLDS_RECORDS, None);
-    if had_records {
-        info!("the held records have passed the rules of the mesh");
-    }
-    Ok(())
 }
 
 async fn knows_rules(app: &App, seeds: &mut Seeds) -> bool {
@@ -142,5 +153,7 @@ const WAITING: &str = "waiting";
 const ANSWERED: &str = "answered";
 const ONLY_NEW: &str = "only new nodes answer, and these seeds may have the rules of the mesh. This node holds back its records \
     until you start them, or remove them from node.seeds";
+/// How long after the start of a new forwarder deliveries wait for its terms, instead of being held.
+const TERMS_WAIT: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 const PROBE_PAUSE: Duration = Duration::from_secs(5);

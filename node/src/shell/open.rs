@@ -4,6 +4,7 @@ use std::fs::{DirBuilder, Permissions};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
+use logmesh_intake::Held;
 use logmesh_intake::forwarding::role::{self, Past};
 use logmesh_net::Identity;
 use logmesh_protocol::deletion::DeletionTable;
@@ -62,7 +63,7 @@ pub(super) fn open(config: &Config, settings: StoreSettings) -> Result<Opened, R
     if has_run && recovered.is_new() && !found.is_witnessed && !config.is_forwarder() {
         crate::app::emptied::note(&store).map_err(|error| RunError::Read(error.to_string()))?;
     }
-    if role::settle(config, &store, &found, past(&recovered, &contacts, identity.node()))? {
+    if role::settle(config, &store, &found, past(&recovered, &contacts, identity.node()), Held::exist_in(&store))? {
         drop(store);
         return open(config, settings);
     }

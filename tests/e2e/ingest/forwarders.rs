@@ -3,6 +3,7 @@
 mod commands;
 pub(crate) mod delivery;
 pub(crate) mod harness;
+mod held;
 mod losses;
 mod problems;
 mod roles;

@@ -110,6 +110,35 @@ fn a_node_that_becomes_its_only_seed_releases_its_records() {
     assert_eq!(wait_complete(&new.client()), [format!("pushed password={SECRET}")]);
 }
 
+#[test]
+fn held_records_of_any_age_are_stored() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start(1, &[]);
+    for (class, keep) in [("short", "1d"), ("long", "90d")] {
+        mesh.client(0).run(&format!("retention set {class} --keep {keep} --yes")[..]);
+        mesh.client(0).run(&format!("retention assign {class} --selector {{index=`{class}`}} --yes")[..]);
+    }
+    mesh.nodes[0].kill9();
+    let new = mesh.plan("new").start();
+    new.wait_unready("ever answered");
+    let (now, day) = (now_nanos(), 86_400_000_000_000);
+    for (index, days) in [("short", 3), ("long", 40), ("long", 100), ("other", 40)] {
+        let time = jiff::Timestamp::from_nanosecond((now - days * day).into()).unwrap();
+        let document = json!({ "@timestamp": time.to_string(), "message": format!("{index} {days}") });
+        let body = format!("{}\n{document}\n", json!({ "create": { "_index": index } }));
+        let reply = new
+            .client()
+            .post("/elasticsearch/_bulk", &[("content-type", "application/x-ndjson")], body.as_bytes())
+            .unwrap();
+        assert_eq!(reply.json()["items"][0]["create"]["status"], 201, "{}", reply.text());
+    }
+    mesh.nodes[0].restart();
+    assert_eq!(wait_complete(&mesh.client(0)), ["long 100", "other 40", "short 3"]);
+    assert_eq!(find_all(&mesh.client(0), r#"{index=~".+"} | original_timestamp != """#).lines.len(), 3);
+    let older = mesh.client(0).run(&["query", r#"{index="long"}"#, "--since", "41d"]);
+    assert!(older.contains("long 40"), "{older}");
+}
+
 fn stopped_mesh_with_rules() -> Mesh {
     let mut mesh = Mesh::start(1, &[]);
     mesh.client(0).run("rules add passwords --redact --preset password --yes");

@@ -40,6 +40,12 @@ pub enum RoleError {
          up those that members refuse"
     )]
     Unconfirmed(u64),
+    /// The change would delete held records.
+    #[error(
+        "this node cannot change its role yet, because it holds back records until they have passed the rules of its mesh. \
+         Start it in its former role until it has passed them on"
+    )]
+    HoldsRecords,
     /// The data directory cannot be changed.
     #[error("cannot change the role of the node in {}: {source}", data.display())]
     Data {
@@ -71,7 +77,13 @@ enum Change {
 }
 
 /// Checks the role against the store. Returns true if the caller must close the store, and call [`open`] again.
-pub fn settle(config: &Config, store: &Store, found: &Recovered, past: Past) -> Result<bool, RoleError> {
+pub fn settle(
+    config: &Config,
+    store: &Store,
+    found: &Recovered,
+    past: Past,
+    holds_records: bool,
+) -> Result<bool, RoleError> {
     let data = &config.own.data;
     let of_data = |source| RoleError::Data { data: data.clone(), source };
     let settings = store.settings(SETTINGS_PREFIX).map_err(|error| of_data(io::Error::other(error)))?;
@@ -91,6 +103,9 @@ pub fn settle(config: &Config, store: &Store, found: &Recovered, past: Past) -> 
     let mark = if config.is_forwarder() { &b"0"[..] } else { &[] };
     if change == Change::Keep {
         return store.put_setting(LOST_KEY, mark).map(|()| false).map_err(|error| of_data(io::Error::other(error)));
+    }
+    if holds_records {
+        return Err(RoleError::HoldsRecords);
     }
     let mut kept = store.settings(POSITION_PREFIX).map_err(|error| of_data(io::Error::other(error)))?;
     kept.insert(LOST_KEY.to_owned(), mark.to_vec());

@@ -49,6 +49,11 @@ impl Saved {
     }
 }
 
+/// Tells whether the forwarder with the directory `data` has saved the terms of its mesh, and so knows its rules.
+pub fn has_terms(data: &Path) -> bool {
+    Saved::read(data).is_ok_and(|saved| saved.terms.is_some())
+}
+
 /// Reads a file that [`write_private`] has written. It can be larger than the files that people write.
 pub(super) fn read_private(path: &Path) -> io::Result<String> {
     read_all(File::open(path)?, FILE_BYTES_MAX)

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, OptionFuture};
 use logmesh_api::forwarding::{self as wire, Answer, BATCHES_PATH, REPORT_PATH, Report};
 pub use logmesh_protocol::forwarding::Holdings;
-use logmesh_protocol::forwarding::{Batches, Checkpoint, Outbox, SETTINGS_PREFIX};
+use logmesh_protocol::forwarding::{Amount, Batches, Checkpoint, Outbox, SETTINGS_PREFIX};
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::time::Now;
 use logmesh_runtime::clock::Clock;
@@ -38,6 +38,8 @@ pub struct Parts {
     pub store: Store,
     pub metrics: Arc<Metrics>,
     pub settings: Arc<SharedSettings>,
+    /// Measures the records that wait for the rules of the mesh.
+    pub held: Box<dyn Fn() -> Amount + Send + Sync>,
     /// Whether the node collects the logs of its host.
     pub collects: bool,
 }
@@ -52,6 +54,8 @@ pub struct Sender {
     clock: Clock,
     /// The time up to which the lines of this host are stored.
     collected_until: Option<Now>,
+    /// The held records at the last look. Those that were released before it are in the outbox.
+    held: Amount,
     /// Whether the last report has shown the forwarder as behind.
     was_behind: bool,
     /// Maximum size of the next request. It shrinks if a member or a proxy refuses a request as too large.
@@ -124,6 +128,7 @@ impl Sender {
             times,
             checkpoints: Checkpoints::default(),
             collected_until: None,
+            held: Amount::default(),
             clock,
             was_behind: false,
             bytes_max: BYTES_MAX,
@@ -166,6 +171,7 @@ impl Sender {
     /// Learns of new batches, discards and saves, and publishes the state.
     async fn look(&mut self) -> Outcome {
         let now = Instant::now();
+        self.held = (self.parts.held)();
         self.collected_until = self.collected_until().or(self.collected_until);
         let found = self.parts.mesh.ask(|replica, _| (replica.holdings(), replica.expired(), replica.lost())).await;
         let (holdings, expired, lost) = found.ok_or_else(Failure::no_state_machine)?;
@@ -378,7 +384,9 @@ impl Sender {
     /// Tells whether a stopping node has done all that it can.
     fn is_over(&self, is_in_flight: bool) -> bool {
         self.times.deadline.is_some_and(|deadline| {
-            let is_done = self.outbox.unconfirmed().0 == self.outbox.refused().0 || self.next_turn() > deadline;
+            let is_empty = self.held.batches == 0 && self.outbox.unconfirmed().0 == self.outbox.refused().0;
+            let is_releasing = self.held.batches > 0 && self.session.terms().is_some();
+            let is_done = is_empty || (self.next_turn() > deadline && !is_releasing);
             deadline <= Instant::now() || (is_done && !is_in_flight)
         })
     }
@@ -386,7 +394,7 @@ impl Sender {
     /// Saves the outbox, and sends the last report.
     async fn end(&mut self) {
         self.save().await;
-        let unsent_batches = self.outbox.unsent().1.batches;
+        let unsent_batches = self.outbox.unsent().1.batches + self.held.batches;
         let is_collected = self.parts.shared.is_collected.load(Ordering::SeqCst);
         let mut report = self.report(&[]);
         if unsent_batches == 0 && is_collected && !report.is_held_up {

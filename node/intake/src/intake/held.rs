@@ -10,7 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use logmesh_ingest::{Accepted, BodyError, Group, Limits, decode_unsplit};
 use logmesh_protocol::codec;
-use logmesh_protocol::record::Chunk;
+use logmesh_protocol::forwarding::Amount;
+use logmesh_protocol::record::{Chunk, ChunkWriter};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Timestamp;
 use logmesh_protocol::varint::{put_bytes, take_bytes};
@@ -35,12 +36,21 @@ pub struct Held {
     pub released: CancellationToken,
     /// Whether acknowledged records are missing in all answers.
     pub has_records: watch::Sender<bool>,
-    /// The numbers of the held chunks, or why they cannot be read. Some numbers may have no chunk.
-    numbers: Mutex<Result<Range<u64>, Failure>>,
+    /// The held chunks, or why they cannot be read.
+    queue: Mutex<Result<Queue, Failure>>,
     /// Each delivery that is being held has a read lock.
     holding: RwLock<()>,
     /// Until when deliveries wait for the rules instead of being held.
     wait_until: Instant,
+}
+
+/// Describes the held chunks.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Queue {
+    /// Some numbers may have no chunk.
+    numbers: Range<u64>,
+    /// The size of their settings. It can be too large after a kill.
+    bytes: u64,
 }
 
 /// The permission to hold one delivery.
@@ -55,8 +65,6 @@ struct Kind {
     tenant: String,
     /// See [`Accepted::splits`].
     splits: bool,
-    /// See [`Accepted::restamps`].
-    restamps: bool,
 }
 
 /// Some held chunks of one [`Kind`].
@@ -72,12 +80,12 @@ impl Held {
     /// Returns `None` unless the node `is_new`, or an earlier run has ended before the release. Deliveries wait for the rules
     /// for `wait`. Blocks.
     pub fn open(store: &Store, is_new: bool, wait: Duration) -> Option<Self> {
-        let numbers = match store.setting(NUMBERS_KEY) {
+        let queue = match store.setting(QUEUE_KEY) {
             Ok(Some(bytes)) => codec::decode(VERSION, &bytes).map_err(unreadable),
             Ok(None) if is_new => {
                 // A node may be killed after it has met others, and before it has saved their rules. A failure loses no record.
-                _ = store.put_setting(NUMBERS_KEY, &encode_numbers(&(0..0)));
-                Ok(0..0)
+                _ = store.put_setting(QUEUE_KEY, &codec::encode(VERSION, &Queue::default()));
+                Ok(Queue::default())
             }
             Ok(None) => return None,
             Err(error) => Err(unreadable(error)),
@@ -85,38 +93,51 @@ impl Held {
         Some(Self {
             informed: CancellationToken::new(),
             released: CancellationToken::new(),
-            has_records: watch::Sender::new(numbers != Ok(0..0)),
-            numbers: Mutex::new(numbers),
+            has_records: watch::Sender::new(queue != Ok(Queue::default())),
+            queue: Mutex::new(queue),
             holding: RwLock::default(),
             wait_until: Instant::now() + wait,
         })
     }
 
-    /// Queues one atomic write of chunks and positions. The lock keeps the writes in the order of their numbers.
+    /// Tells whether an earlier run has left held records. Blocks.
+    pub fn exist_in(store: &Store) -> bool {
+        Self::open(store, false, Duration::ZERO).is_some_and(|held| *held.has_records.borrow())
+    }
+
+    /// Returns the approximate number and size of the held chunks. The number is zero only if the node holds nothing.
+    pub fn amount(&self) -> Amount {
+        let Queue { numbers, bytes } = self.queue.lock().clone().unwrap_or_default();
+        let amount = Amount { batches: 1.max(numbers.end - numbers.start), bytes };
+        if *self.has_records.borrow() { amount } else { Amount::default() }
+    }
+
+    /// Queues one atomic write of chunks and positions, and returns the size of the chunks. The lock keeps the writes in the
+    /// order of their numbers.
     fn write(
         &self,
         store: &Store,
         admitted: &Admitted,
         accepted: &mut Accepted,
-    ) -> Result<oneshot::Receiver<Result<(), CommitError>>, IntakeError> {
-        let mut numbers = self.numbers.lock();
-        let (numbers, mut settings) = (numbers.as_mut().map_err(|_| IntakeError::Store)?, admitted.positions.to_vec());
-        let kind =
-            Kind { tenant: admitted.delivery.tenant.clone(), splits: accepted.splits, restamps: accepted.restamps };
+    ) -> Result<(oneshot::Receiver<Result<(), CommitError>>, u64), IntakeError> {
+        let mut queue = self.queue.lock();
+        let (queue, mut settings) = (queue.as_mut().map_err(|_| IntakeError::Store)?, admitted.positions.to_vec());
+        let (kind, before) = (Kind { tenant: admitted.delivery.tenant.clone(), splits: accepted.splits }, queue.bytes);
         for Group { window, chunks, .. } in std::mem::take(&mut accepted.groups) {
             for chunk in chunks {
                 let mut value = Vec::new();
                 put_bytes(&mut value, &codec::encode(VERSION, &(&kind, window, accepted.adapted.cut > 0)));
                 value.extend_from_slice(&chunk);
-                settings.push((key(numbers.end), value));
-                numbers.end += 1;
+                queue.bytes += KEY_BYTES + value.len() as u64;
+                settings.push((key(queue.numbers.end), value));
+                queue.numbers.end += 1;
                 self.has_records.send_if_modified(|has_records| !std::mem::replace(has_records, true));
             }
         }
-        settings.push((NUMBERS_KEY.to_owned(), encode_numbers(numbers)));
+        settings.push((QUEUE_KEY.to_owned(), codec::encode(VERSION, &*queue)));
         let (reply, answer) = oneshot::channel();
         store.commit_with(Commit::Append(Vec::new()), settings.into(), Box::new(|it| _ = reply.send(it.map(drop))));
-        Ok(answer)
+        Ok((answer, queue.bytes - before))
     }
 }
 
@@ -147,7 +168,8 @@ impl Intake {
         decode: impl FnOnce(&Limits, Timestamp) -> Result<Accepted, BodyError> + Send + 'static,
     ) -> Result<Stored, IntakeError> {
         let decoder = admitted.tenant.start_decoding().await?;
-        let limits = Self::limits(&admitted.tenant, &self.classifier(&admitted.tenant.name));
+        // The retention of the mesh is unknown, so it cannot limit the age of records yet.
+        let limits = admitted.tenant.values.config.limits.clone().within_batch();
         let (past_max, is_collected) = (limits.past_max, !admitted.positions.is_empty());
         let decoded = run_decoder(admitted.body_bytes, move || {
             let _decoder = decoder;
@@ -159,13 +181,17 @@ impl Intake {
         if !admitted.delivery.is_answered && !accepted.rejected.is_empty() {
             accepted.rejected.first = vec![WITHHELD.to_owned()];
         }
-        let written = holding.held.write(&self.store, &admitted, &mut accepted)?;
-        let refused = |refusal| IntakeError::of_refusal(refusal, &self.store.disk());
+        let (written, bytes) = holding.held.write(&self.store, &admitted, &mut accepted)?;
+        let refused = |refusal| {
+            holding.held.queue.lock().iter_mut().for_each(|queue| queue.bytes -= bytes);
+            IntakeError::of_refusal(refusal, &self.store.disk())
+        };
         match written.await {
             Ok(Ok(())) => {}
             Ok(Err(CommitError::DiskFull)) => return Err(refused(Refusal::DiskFull)),
             Ok(Err(_)) | Err(_) => return Err(refused(Refusal::Store)),
         }
+        self.forwarding.iter().for_each(|forwarding| forwarding.on_stored());
         // The records themselves count when they are released.
         self.metrics
             .on_accepted(admitted.delivery.protocol, &Accepted { record_count: 0, lines_bytes: 0, ..accepted.clone() });
@@ -179,13 +205,13 @@ impl Intake {
         held.informed.cancel();
         drop(held.holding.write().await);
         if *held.has_records.borrow() {
-            let (mut numbers, mut progress, mut chunks_max) =
-                (held.numbers.lock().clone()?, Instant::now(), CHUNKS_MAX);
-            while !numbers.is_empty() {
-                let (store, rest) = (self.store.clone(), numbers.clone());
-                let (parts, next) = spawn_blocking(move || read_parts(&store, rest, chunks_max)).await??;
+            let (mut queue, mut progress, mut chunks_max) = (held.queue.lock().clone()?, Instant::now(), CHUNKS_MAX);
+            while !queue.numbers.is_empty() {
+                let (store, all) = (self.store.clone(), queue.clone());
+                let (parts, rest) = spawn_blocking(move || read_parts(&store, all, chunks_max)).await??;
                 let Err(error) = self.store_parts(parts).await else {
-                    (numbers.start, progress, chunks_max) = (next, Instant::now(), CHUNKS_MAX.min(2 * chunks_max));
+                    *held.queue.lock() = Ok(rest.clone());
+                    (queue, progress, chunks_max) = (rest, Instant::now(), CHUNKS_MAX.min(2 * chunks_max));
                     continue;
                 };
                 if progress.elapsed() > STALL_MAX {
@@ -200,15 +226,16 @@ impl Intake {
         }
         let store = self.store.clone();
         // If this fails, the next start only waits for the rules again.
-        _ = spawn_blocking(move || store.put_setting(NUMBERS_KEY, &[])).await?;
+        _ = spawn_blocking(move || store.put_setting(QUEUE_KEY, &[])).await?;
         held.has_records.send_replace(false);
         held.released.cancel();
+        self.forwarding.iter().for_each(|forwarding| forwarding.on_stored());
         Ok(())
     }
 
-    /// Stores each part, and removes its chunks in the same write.
+    /// Stores each part, and removes its chunks in the same write. The records are acknowledged, so none may be rejected.
     async fn store_parts(&self, parts: BTreeMap<Kind, Part>) -> Result<(), IntakeError> {
-        for (Kind { tenant, splits, restamps }, Part { has_cuts, keys, chunks }) in parts {
+        for (Kind { tenant, splits }, Part { has_cuts, keys, chunks }) in parts {
             let mut admitted =
                 self.admit(Delivery { copies: 1, is_relayed: true, ..Delivery::new(PROTOCOL, tenant) })?;
             admitted.positions = keys.into_iter().map(|key| (key, Vec::new())).collect();
@@ -216,21 +243,25 @@ impl Intake {
                 .share
                 .grow(2 * chunks.values().flatten().map(Bytes::len).sum::<usize>().min(RELEASE_BYTES))
                 .await?;
-            let mut accepted = Accepted { splits, restamps, ..accepted_of(chunks) };
+            let mut accepted = Accepted { splits, restamps: true, ..Accepted::default() };
             accepted.adapted.cut = has_cuts.into();
-            self.store(admitted, move |_, _| Ok(accepted)).await?;
+            self.store(admitted, move |limits, now| Ok(with_chunks(accepted, chunks, limits, now))).await?;
         }
         Ok(())
     }
 }
 
-/// Saves `numbers`, and then reads their first chunks. Returns these by their kinds, and the next number.
-fn read_parts(store: &Store, numbers: Range<u64>, chunks_max: usize) -> Result<(BTreeMap<Kind, Part>, u64), Failure> {
+/// Saves `queue`, and then reads its first chunks. Returns these by their kinds, and the rest of the queue.
+fn read_parts(store: &Store, mut queue: Queue, chunks_max: usize) -> Result<(BTreeMap<Kind, Part>, Queue), Failure> {
     // This also waits for the writes of deliveries whose clients have disconnected.
-    store.commit_settings([(NUMBERS_KEY.to_owned(), encode_numbers(&numbers))].into()).map_err(failed)?;
-    let (mut parts, mut bytes, mut next) = (BTreeMap::<Kind, Part>::new(), 0, numbers.start);
-    while next < numbers.end.min(numbers.start + chunks_max as u64) && bytes < RELEASE_BYTES {
+    store.commit_settings([(QUEUE_KEY.to_owned(), codec::encode(VERSION, &queue))].into()).map_err(failed)?;
+    let (mut parts, mut bytes) = (BTreeMap::<Kind, Part>::new(), 0);
+    let mut numbers = queue.numbers.by_ref().take(chunks_max);
+    while bytes < RELEASE_BYTES
+        && let Some(next) = numbers.next()
+    {
         if let Some(value) = store.setting(&key(next)).map_err(unreadable)? {
+            queue.bytes = queue.bytes.saturating_sub(KEY_BYTES + value.len() as u64);
             let mut chunk = &value[..];
             let head = take_bytes(&mut chunk).map_err(unreadable)?;
             let (kind, window, has_cuts): (_, _, bool) = codec::decode(VERSION, head).map_err(unreadable)?;
@@ -241,14 +272,30 @@ fn read_parts(store: &Store, numbers: Range<u64>, chunks_max: usize) -> Result<(
             part.keys.push(key(next));
             part.chunks.entry(window).or_default().push(Bytes::copy_from_slice(chunk));
         }
-        next += 1;
     }
-    Ok((parts, next))
+    Ok((parts, queue))
 }
 
-fn accepted_of(chunks: BTreeMap<Window, Vec<Bytes>>) -> Accepted {
-    let mut accepted = Accepted::default();
+/// Adds held chunks to `accepted`. A record that is too old for all retention classes gets the time `now`.
+fn with_chunks(
+    mut accepted: Accepted,
+    chunks: BTreeMap<Window, Vec<Bytes>>,
+    limits: &Limits,
+    now: Timestamp,
+) -> Accepted {
+    let (oldest, mut timely) = (now.saturating_sub(limits.past_max), BTreeMap::<Window, Vec<Bytes>>::new());
     for (window, chunks) in chunks {
+        if window.start() >= oldest {
+            timely.entry(window).or_default().extend(chunks);
+            continue;
+        }
+        for chunk in chunks.iter().flat_map(|chunk| Chunk::decode(chunk)) {
+            for (window, writer) in restamped(&mut accepted, &chunk, oldest, now) {
+                timely.entry(window).or_default().push(writer.finish().into());
+            }
+        }
+    }
+    for (window, chunks) in timely {
         let mut record_count = 0;
         for chunk in chunks.iter().flat_map(|chunk| Chunk::decode(chunk)) {
             record_count += u64::from(chunk.record_count());
@@ -260,12 +307,26 @@ fn accepted_of(chunks: BTreeMap<Window, Vec<Bytes>>) -> Accepted {
     accepted
 }
 
-fn key(number: u64) -> String {
-    format!("{NUMBERS_KEY}/{number:016x}")
+/// Returns the records of a chunk by window, after those before `oldest` have got the time `now`.
+fn restamped(
+    accepted: &mut Accepted,
+    chunk: &Chunk<'_>,
+    oldest: Timestamp,
+    now: Timestamp,
+) -> BTreeMap<Window, ChunkWriter> {
+    let mut writers = BTreeMap::<Window, ChunkWriter>::new();
+    for record in chunk.records().flatten() {
+        let adapted = (record.timestamp < oldest).then(|| accepted.on_too_old(&record, None, TOO_OLD, now)).flatten();
+        let (timestamp, metadata) = adapted.unwrap_or_else(|| (record.timestamp, record.metadata.to_vec()));
+        let writer = writers.entry(Window::of(timestamp)).or_default();
+        let stream = writer.stream(chunk.streams[record.stream as usize]);
+        writer.push_bytes(stream, timestamp, &metadata, record.line);
+    }
+    writers
 }
 
-fn encode_numbers(numbers: &Range<u64>) -> Vec<u8> {
-    codec::encode(VERSION, numbers)
+fn key(number: u64) -> String {
+    format!("{QUEUE_KEY}/{number:016x}")
 }
 
 fn unreadable(error: impl std::fmt::Display) -> Failure {
@@ -276,8 +337,10 @@ fn failed(error: impl std::fmt::Display) -> Failure {
     Failure::new(format!("cannot release the held records: {error}"))
 }
 
-/// The setting with the numbers of the held chunks. It exists from the first start of a new node until the release.
-const NUMBERS_KEY: &str = "held";
+/// The setting with the [`Queue`]. It exists from the first start of a new node until the release.
+const QUEUE_KEY: &str = "held";
+/// Approximate size of the key of a chunk in the database.
+const KEY_BYTES: u64 = 32;
 const VERSION: u8 = 1;
 /// The value of the label `protocol` in metrics. Such a delivery is decoded already, and its records are whole.
 pub(super) const PROTOCOL: &str = "held";
@@ -287,5 +350,6 @@ const RELEASE_BYTES: usize = 2 << 20;
 const CHUNKS_MAX: usize = 4_096;
 /// Time without progress after which the release reports a failure.
 const STALL_MAX: Duration = Duration::from_secs(30);
+const TOO_OLD: &str = "too old for the mesh (mesh.retention, limits.past_max)";
 /// Replaces the messages about rejected records, which quote labels.
 const WITHHELD: &str = "details are left out, because this node does not know the rules of its mesh yet";

@@ -22,4 +22,4 @@ impl Coordinator {
 /// The gossip fact of a node that has held records.
 pub const HOLDS_RECORDS: &str = "holds_records";
 const WHY: &str = "holds back records until they have passed the rules of its mesh; if this lasts, start its seeds, or remove \
-    those that do not exist from node.seeds";
+    those that do not exist from node.seeds. A forwarder must reach a member instead";

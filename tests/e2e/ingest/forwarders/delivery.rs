@@ -14,7 +14,7 @@ use super::harness::{
 };
 use crate::harness::{
     Client, FaultyDisk, LONG_TIMEOUT, Mesh, Node, Protocol, Record, SHORT_TIMEOUT, Weight, count, eventually, find_all,
-    now_nanos, records,
+    records,
 };
 
 pub(super) const APP: &str = r#"{app="shop"}"#;
@@ -103,33 +103,6 @@ fn a_forwarder_enrols_over_tls_and_delivers_under_its_name() {
         "nothing is repeated"
     );
     web.assert_no_panic();
-}
-
-#[test]
-fn a_forwarder_that_starts_offline_collects_and_sends_its_backlog_later() {
-    let _turn = Weight::Light.turn();
-    let mut mesh = members(1);
-    let (key, log) = (create_key(&mesh, &json!({})), mesh.directory().join("shop.log"));
-    mesh.nodes[0].kill9();
-    fs::write(&log, String::from_iter((0..500).map(|number| format!("line {number}\n")))).unwrap();
-    let mut web = collecting(forwarder_plan(&mesh, "web", &key), &log).start();
-    web.wait_ready();
-    let mut sent = push_new_records(&web, 300);
-    let old = |hours: u64| Record { at: now_nanos() - hours * 3_600_000_000_000, line: format!("{hours} hours old") };
-    sent.extend([old(2), old(3)]);
-    Protocol::LokiJson.push_well(&web.client(), "shop", &sent[300..]);
-    let collected = r#"{filename=~".*shop.log"}"#;
-    eventually(SHORT_TIMEOUT, "the file is collected", || (count(&web.client(), collected) == 500).then_some(()));
-    assert_ne!(wait_problem(&web, "cannot enrol")["unsent_batches"], 0);
-    assert!(web.client().metric("logmesh_forward_unconfirmed_bytes") > Some(0.0));
-
-    web.kill9();
-    mesh.nodes[0].restart();
-    web.restart();
-    assert_arrive_once(&mesh.client(0), APP, &sent);
-    wait_confirmed(&web);
-    assert_eq!(count(&mesh.client(0), collected), 500);
-    eventually(SHORT_TIMEOUT, "it has caught up", || host(&mesh, "web")["included_until"].is_string().then_some(()));
 }
 
 #[test]

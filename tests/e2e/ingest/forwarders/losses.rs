@@ -108,8 +108,9 @@ fn the_retention_of_the_mesh_governs_unsent_records_and_the_own_one_confirmed_co
     mesh.nodes[0].restart();
     wait_confirmed(&web);
     Protocol::LokiJson.push_well(&web.client(), "shop", &[old(80)]);
-    wait_stored(&mesh.client(0), 3);
-    eventually(SHORT_TIMEOUT, "its copies expire", || (stored(&web.client()) == 0).then_some(()));
+    wait_stored(&mesh.client(0), 4);
+    // The oldest record was held, and has got the time of its release.
+    eventually(SHORT_TIMEOUT, "its other copies expire", || (stored(&web.client()) == 1).then_some(()));
     assert_eq!((&wait_confirmed(&web)["problems"], &host(&mesh, "web")["notes"]), (&json!([]), &json!([])));
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use logmesh_api::hosts::{self, COLLECTION, REPEATS};
 use logmesh_api::problems::{self, to_the_second};
-use logmesh_protocol::forwarding::{Batches, Report, Sent, fit_problems};
+use logmesh_protocol::forwarding::{Batches, Checkpoint, Report, Sent, fit_problems};
 use logmesh_protocol::time::{self, Now};
 use tokio::time::Instant;
 
@@ -16,6 +16,9 @@ impl Sender {
     /// Returns the time up to which the lines of this host are stored, if it is known.
     pub(super) fn collected_until(&self) -> Option<Now> {
         let now = self.clock.now();
+        if self.held.batches > 0 {
+            return None;
+        }
         if !self.parts.collects {
             return Some(now);
         }
@@ -30,7 +33,9 @@ impl Sender {
     }
 
     pub(super) fn publish(&mut self, now: Instant) {
-        let ((unsent, unsent_amount), (unconfirmed, amount)) = (self.outbox.unsent(), self.outbox.unconfirmed());
+        let ((unsent, unsent_amount), (unconfirmed, mut amount)) = (self.outbox.unsent(), self.outbox.unconfirmed());
+        (amount.batches, amount.bytes) = (amount.batches + self.held.batches, amount.bytes + self.held.bytes);
+        let held = (self.held.batches > 0 && self.session.terms().is_none()).then(|| HOLDS_RECORDS.to_owned());
         let ((refused, refused_amount), (lost_batches, lost)) = (self.outbox.refused(), self.outbox.lost());
         let (share, pinned) = (self.parts.shared.disk_max / 2, self.outbox.pinned_bytes());
         // A member of release 0.2.0 does not name the tenants, so all of them must wait.
@@ -41,7 +46,7 @@ impl Sender {
         let status = hosts::Forwarding {
             host: self.session.terms().map(|terms| terms.host.clone()).unwrap_or_default(),
             member: self.session.answering.clone(),
-            unsent_batches: unsent_amount.batches,
+            unsent_batches: unsent_amount.batches + self.held.batches,
             unconfirmed_batches: amount.batches,
             unconfirmed_bytes: amount.bytes,
             is_outdated: false,
@@ -49,18 +54,22 @@ impl Sender {
             refused_records: self.refused_records,
             refused_batches: refused_amount.batches,
             lost_batches,
-            problems: self.session.problems().chain(self.delays(is_full)).chain(lost).collect(),
+            problems: self.session.problems().chain(self.delays(is_full)).chain(held).chain(lost).collect(),
         };
         self.parts.metrics.health.unconfirmed_bytes.set(i64::try_from(amount.bytes).unwrap_or(i64::MAX));
+        // A checkpoint waits only for the batches of the outbox.
+        let advance = |checkpoint: &mut Checkpoint<Instant>, batches| {
+            (self.held.batches == 0).then(|| checkpoint.advance(now, batches)).flatten()
+        };
         self.parts.shared.progress.send_replace(Progress {
             status,
             refusal: (!refused.is_empty()).then(|| self.refusal.clone()),
             is_full,
             blocked: self.causes.keys().filter(|_| pinned >= share).cloned().collect(),
             counted_until: Some(now),
-            sent_until: self.checkpoints.sent.advance(now, without(unsent, &refused)),
-            copied_until: self.checkpoints.copied.advance(now, without(unconfirmed.clone(), &refused)),
-            confirmed_until: self.checkpoints.confirmed.advance(now, unconfirmed),
+            sent_until: advance(&mut self.checkpoints.sent, without(unsent, &refused)),
+            copied_until: advance(&mut self.checkpoints.copied, without(unconfirmed.clone(), &refused)),
+            confirmed_until: advance(&mut self.checkpoints.confirmed, unconfirmed),
         });
     }
 
@@ -82,12 +91,13 @@ impl Sender {
         let mut problems = shared.troubles.lock().clone();
         problems.extend(own.map(|(kind, sentences)| (kind.to_owned(), sentences.join(". "))));
         problems.retain(|_, text| !text.is_empty());
-        let (report, has_unread) = (self.outbox.report(now, sent), collection.as_ref().is_some_and(has_unread));
+        let report = self.outbox.report(now, sent);
+        let is_waiting = self.held.batches > 0 || collection.as_ref().is_some_and(has_unread);
         Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            is_held_up: report.is_held_up || has_unread,
-            // Unread lines can have any time.
-            oldest_unsent: has_unread.then(time::Timestamp::default).or(report.oldest_unsent),
+            is_held_up: report.is_held_up || is_waiting,
+            // Unread lines and held records can have any time.
+            oldest_unsent: is_waiting.then(time::Timestamp::default).or(report.oldest_unsent),
             problems: fit_problems(&problems),
             retention_seconds: self.parts.settings.current().retention.as_secs(),
             terms: self.session.terms().map(|terms| terms.digest.clone()).unwrap_or_default(),
@@ -101,7 +111,7 @@ impl Sender {
         let now = self.clock.now();
         let recently = now.timestamp.saturating_sub(2 * (self.session.report_interval() + COLLECT_TIME));
         let Report { caught_up, oldest_unsent, .. } = self.outbox.state(now);
-        caught_up >= Some(recently) && oldest_unsent.is_none()
+        caught_up >= Some(recently) && oldest_unsent.is_none() && self.held.batches == 0
     }
 
     fn delays(&self, is_full: bool) -> impl Iterator<Item = String> + use<> {
@@ -123,3 +133,6 @@ fn without(mut batches: Batches, others: &Batches) -> Batches {
     }
     batches
 }
+
+const HOLDS_RECORDS: &str =
+    "this host holds back its records, also from queries, until a member has sent it the rules of the mesh";
