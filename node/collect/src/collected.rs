@@ -7,7 +7,7 @@ use std::time::Duration;
 use logmesh_base::codec;
 use logmesh_base::time::{TimeRange, Timestamp};
 use logmesh_ingest::records::Records;
-use logmesh_ingest::{Accepted, BodyError, Limits};
+use logmesh_ingest::{Accepted, BodyError, Limits, PIECE, pieces};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tracing::warn;
@@ -124,7 +124,7 @@ impl Record {
         let bytes: usize = pairs.clone().map(|(name, value)| name.len() + value.len()).sum();
         let has_surplus = bytes > limits.metadata_bytes_max || self.metadata.len() > limits.metadata_entries_max;
         let is_cut = self.is_cut || has_surplus || self.line.len() > limits.line_bytes_max;
-        is_cut.then_some(CUT).into_iter().chain(pairs).collect()
+        is_cut.then_some(PIECE).into_iter().chain(pairs).collect()
     }
 }
 
@@ -161,28 +161,9 @@ pub(crate) fn labels_of<const N: usize>(pairs: [(&str, &str); N]) -> Labels {
     pairs.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name.into(), value.into())).collect()
 }
 
-/// Splits a line into at least one piece. Prefers to cut after a space, so that searches and redaction see whole words.
-fn pieces(line: &str, bytes_max: usize) -> impl Iterator<Item = &str> {
-    let mut rest = Some(line);
-    std::iter::from_fn(move || {
-        let line = rest?;
-        let longest = prefix(line, bytes_max.max(char::MAX.len_utf8()));
-        let space = (longest.len() < line.len()).then(|| longest.rfind(' ').filter(|at| *at > bytes_max / 2));
-        let (piece, after) = line.split_at(space.flatten().map_or(longest.len(), |at| at + 1));
-        rest = Some(after).filter(|after| !after.is_empty());
-        Some(piece)
-    })
-}
-
-fn prefix(text: &str, bytes_max: usize) -> &str {
-    &text[..text.floor_char_boundary(bytes_max)]
-}
-
 /// The size of the records at which a poll ends. The rest waits for the next poll.
 pub(crate) const POLL_BYTES: usize = 2 << 20;
 /// The name of a node's process, container and image.
 pub(crate) const OWN_NAME: &str = "logmesh";
-/// The metadata of a record that is not whole.
-const CUT: (&str, &str) = ("cut", "true");
 /// The version of the positions of jobs and of the journal.
 pub(crate) const POSITION_VERSION: u8 = 1;
