@@ -7,6 +7,7 @@ mod tests;
 
 use logmesh_base::time::Timestamp;
 
+pub(crate) use self::document::label_of;
 use crate::accepted::{Accepted, Doubts, Rejected};
 use crate::body::BodyError;
 use crate::collector::{RecordCollector, Restamp};

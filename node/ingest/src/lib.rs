@@ -27,6 +27,7 @@ mod level;
 mod limits;
 pub mod lines;
 pub mod loki_push;
+pub mod members;
 mod metadata;
 pub mod moved;
 mod msgpack;

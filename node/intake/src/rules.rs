@@ -273,8 +273,6 @@ impl Rule {
     /// accordingly. If they do not suffice, the replacement is `*`, which is never longer than a match.
     fn redact(&self, place: Place<'_>, text: &mut Cow<'_, str>, spare_bytes: &mut usize) -> bool {
         let Some(pattern) = &self.pattern else { return false };
-        // Presets do not depend on names, so they need no second search.
-        let place = Place { name: place.name.filter(|_| self.definition.preset.is_none()), ..place };
         let Some(mut redacted) = pattern.replace(place, text, self.replacement()) else { return false };
         let bytes_max = text.len() + *spare_bytes;
         if redacted.len() > bytes_max {

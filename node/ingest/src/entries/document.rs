@@ -155,6 +155,11 @@ impl<'a> Reader<'a> {
     }
 }
 
+/// Returns the label that a field can supply.
+pub(crate) fn label_of(name: &str) -> Option<&'static str> {
+    LABEL_FIELDS.iter().find(|(_, fields)| fields.contains(&name)).map(|(label, _)| *label)
+}
+
 /// Returns whether a field contains nothing but the time of its record.
 fn is_time_field(name: &str) -> bool {
     matches!(name, "@timestamp" | "timestamp" | "time")

@@ -11,6 +11,9 @@ pub(super) static PASSWORD: LazyLock<String> =
 /// The regex that rules of release 393e3fe have stored for the preset.
 pub(super) static FORMER_PASSWORD: LazyLock<String> = LazyLock::new(|| regex(&FORMS));
 
+/// Text that each name has under which the preset finds a value.
+pub(super) const NAME_PARTS: &str = "(?i-u)pass|pw|authorization";
+
 /// Returns the regex with which the preset redacts.
 pub(super) fn redacting() -> String {
     regex(&[&NARROW_FORMS[..], &UNSTORED_FORMS, &FORMS, &FURTHER_FORMS].concat())

@@ -4,11 +4,12 @@ use std::fmt;
 use std::ops::Range;
 
 use clap::ValueEnum;
+use logmesh_ingest::members::{self, Kind};
 use logmesh_protocol::reading::Layers;
 use regex::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
-use super::password::redacting;
+use super::password::{NAME_PARTS, redacting};
 use super::seams::{Seam, around_marks};
 
 /// A built-in pattern.
@@ -45,6 +46,16 @@ pub(super) struct Pattern {
     separators: Vec<&'static str>,
     /// Whether the pattern may describe a member of a JSON object. Decoders turn these into fields.
     has_quotes: bool,
+    names: Names,
+}
+
+/// The names of fields that can make a secret of a value.
+#[derive(Debug)]
+enum Names {
+    None,
+    /// Those with a match. A document without one is not divided into its members.
+    Matching(Regex),
+    Any,
 }
 
 /// The surroundings of a text.
@@ -89,7 +100,7 @@ impl Pattern {
         let is_used =
             |separator: &&str| (has_quotes || regex.as_str().contains('=')) && regex.as_str().contains(separator);
         let separators = ["-", "."].into_iter().filter(is_used).collect();
-        Ok(Self { secret, regex, decodes: false, takes_values: false, separators, has_quotes })
+        Ok(Self { secret, regex, decodes: false, takes_values: false, separators, has_quotes, names: Names::Any })
     }
 
     /// Compiles a preset.
@@ -98,13 +109,17 @@ impl Pattern {
             decodes: true,
             separators: Vec::new(),
             has_quotes: false,
+            names: Names::None,
             ..Self::new(regex).expect("the tests compile all presets")
         };
         match preset {
             Preset::Card => Self { secret: Secret::Card, ..compile(CARD) },
             Preset::Email => compile(&EMAIL.replace("ESCAPED_LETTER", ESCAPED_LETTER)),
             Preset::Bearer => compile(BEARER),
-            Preset::Password => Self { takes_values: true, ..compile(&redacting()) },
+            Preset::Password => {
+                let names = Names::Matching(Regex::new(NAME_PARTS).expect("the tests compile all presets"));
+                Self { takes_values: true, names, ..compile(&redacting()) }
+            }
         }
     }
 
@@ -116,7 +131,10 @@ impl Pattern {
     /// Replaces all secrets that are not empty. Returns `None` if there are none.
     pub(super) fn replace(&self, place: Place<'_>, text: &str, replacement: &str) -> Option<String> {
         let mut secrets = self.secrets(text);
-        place.name.into_iter().for_each(|name| secrets.extend(self.secrets_of_field(name, text)));
+        if !matches!(self.names, Names::None) {
+            place.name.into_iter().for_each(|name| secrets.extend(self.secrets_of_field(name, text)));
+            secrets.extend(self.secrets_of_members(place.name, text, DOCUMENT_DEPTH_MAX));
+        }
         if let Some(seam @ Seam { before, after }) = place.seam {
             secrets.extend(self.secrets_between(before.as_deref().unwrap_or(""), text, after.as_deref().unwrap_or("")));
             secrets.extend(seam.doubts(text));
@@ -134,6 +152,43 @@ impl Pattern {
             copied = copied.max(secret.end);
         }
         (copied > 0).then(|| replaced + &text[copied..])
+    }
+
+    /// Returns the secrets that the members of a document would have as fields. They never include its punctuation.
+    fn secrets_of_members(&self, name: Option<&str>, text: &str, depth: usize) -> Vec<Range<usize>> {
+        let (mut secrets, mut elements) = (Vec::new(), Vec::<Range<usize>>::new());
+        if depth == 0 || !members::may_have(name, text) || !self.may_read(name, text) {
+            return secrets;
+        }
+        members::visit(name, text, &mut |member| {
+            let value = &*member.value;
+            // A flag such as `"has_password":true` is no password, and its replacement would make the JSON invalid.
+            if self.takes_values && member.kind == Kind::Bare && matches!(value, "true" | "false") {
+                return;
+            }
+            let mut found = self.secrets(value);
+            member.names().for_each(|name| found.extend(self.secrets_of_field(name, value)));
+            if member.kind == Kind::Quoted {
+                found.extend(self.secrets_of_members(member.names().next(), value, depth - 1));
+            }
+            if member.kind == Kind::Array {
+                member.places(found).for_each(|secret| secrets.extend(overlaps(&elements, secret)));
+                elements.clear();
+            } else {
+                secrets.extend(member.places(found));
+                elements.push(member.place);
+            }
+        });
+        secrets
+    }
+
+    /// Returns whether the members of a document may have names that matter.
+    fn may_read(&self, name: Option<&str>, text: &str) -> bool {
+        match &self.names {
+            Names::None => false,
+            Names::Matching(parts) => parts.is_match(text) || name.is_some_and(|name| parts.is_match(name)),
+            Names::Any => true,
+        }
     }
 
     /// Returns the parts of a value that are secrets in `name=value`, or in a form in which the field may have been sent.
@@ -259,6 +314,13 @@ impl Pattern {
     }
 }
 
+/// Returns the parts of ascending `places` that lie within `range`.
+fn overlaps(places: &[Range<usize>], range: Range<usize>) -> impl Iterator<Item = Range<usize>> {
+    let Range { start, end } = range;
+    let later = places[places.partition_point(|place| place.end <= start)..].iter();
+    later.take_while(move |place| place.start < end).map(move |place| place.start.max(start)..place.end.min(end))
+}
+
 /// Tells whether a part of `text` lies inside an occurrence of `whole`.
 fn is_inside(text: &str, part: &Range<usize>, whole: &str) -> bool {
     (part.end.saturating_sub(whole.len())..=part.start).any(|at| text.as_bytes()[at..].starts_with(whole.as_bytes()))
@@ -314,6 +376,8 @@ const BEARER: &str = r"(?ix-u)
     (?P<secret> (?:\d+\|)? (?: [a-z0-9._~+/-] | \\+/ | (?:%|\\+u00)(?:2b|2f|7e) ){8,} (?: = | (?:%|\\+u00)3d )* )";
 /// Maximum words at the end of a field's name that are tried as the key of a nested object.
 const KEY_WORDS_MAX: usize = 4;
+/// Maximum levels of documents within the strings of others.
+const DOCUMENT_DEPTH_MAX: usize = 4;
 /// Maximum memory of a compiled expression. It also bounds the time for each byte of a line.
 const REGEX_BYTES_MAX: usize = 4 << 20;
 
@@ -428,6 +492,21 @@ mod tests {
             let place = Place { name: Some("headers_x_api_key"), ..Place::default() };
             assert_eq!(Pattern::new(regex).unwrap().replace(place, "v", "#").is_some(), is_secret, "{regex}");
         }
+    }
+
+    #[test]
+    fn the_members_of_a_document_match_like_fields() {
+        let documents = [
+            r#"{"event":"login","session":"«S2»","a":{"session":«12»},"other":"S"}"#,
+            r#"{"session":["«a»",["«b»"],null],"users":[{"session":"«\u00e9x»\n"}]}"#,
+            r#"{"log":"{\"session\":\"«S»\"}","s\u0065ssion":"«S»"}"#,
+            r#"<13>1 - h a - - [x session="«S»"] m"#,
+        ];
+        check(&Pattern::new(r"session=(?P<secret>\w+)").unwrap(), &documents);
+        check(&Pattern::new(r"session=\S+").unwrap(), &[r#"{"session":["«a»","«b»"],"c":"d"}"#]);
+        check(&Pattern::new(r"^\d{4}$").unwrap(), &[r#"{"a":"«1234»","b":"12345"}"#]);
+        let passwords = [r#"{"db":{"pass":"«X»"},"password":["«a»","«b»"],"has_password":true,"passwd":null}"#];
+        check(&Pattern::of_preset(Preset::Password), &passwords);
     }
 
     #[test]

@@ -92,6 +92,36 @@ fn rules_see_lines_and_fields_before_they_are_cut_joined_or_renamed() {
 }
 
 #[test]
+fn rules_see_the_fields_of_a_document_however_it_is_stored() {
+    let _turn = Weight::Light.turn();
+    let (_directory, node, address) = start(&["forward+tcp"], |plan| plan);
+    let client = &node.client();
+    client.run(&["rules", "add", "a", "--redact", "--regex", r"session=(?P<secret>\w+)", "--yes"]);
+    let many = (0..300).map(|at| (format!("field{at}"), "v"));
+    for document in [
+        json!({"message": "a", "session": "LEAK"}),
+        json!({"event": "login", "session": "LEAK"}),
+        Value::from_iter(many.chain([("message".to_owned(), "b"), ("session".to_owned(), "LEAK")])),
+        json!({"message": "c", "session": ["LEAK1", "LEAK2"], "users": [{"session": "LEAK"}]}),
+    ] {
+        post(client, "/elasticsearch/_bulk", format!("{{\"index\":{{}}}}\n{document}\n"));
+        post(client, "/gelf", document.to_string());
+        let headers = [("ce-id", "1"), ("ce-type", "log")];
+        assert_eq!(client.post("/cloudevents", &headers, document.to_string().as_bytes()).unwrap().status, 200);
+    }
+    send(address, &[&b"\x94\xa1t\0\x81"[..], &text("session"), &text("LEAK"), &options("1")].concat(), "1");
+    let body = json!({"kvlistValue": {"values": [{"key": "session", "value": {"stringValue": "LEAK"}}]}});
+    post(
+        client,
+        "/otlp/v1/logs",
+        json!({"resourceLogs": [{"scopeLogs": [{"logRecords": [{"body": body}]}]}]}).to_string(),
+    );
+    let stored = stored(client);
+    assert!(!stored.contains("LEAK") && count(client, ALL) == 14, "{stored}");
+    assert_eq!(count(client, &format!("{ALL} | json | event=`login` | session=`[redacted]`")), 3);
+}
+
+#[test]
 fn rules_read_across_the_pieces_of_a_line_from_docker() {
     let _turn = Weight::Light.turn();
     let (_directory, node, address) = start(&["forward+tcp"], |plan| plan);
