@@ -72,7 +72,7 @@ impl Id {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 struct SentField {
     name: String,
     /// The keys that lead to the field, if they differ from its name.
@@ -221,7 +221,10 @@ impl<'a> Entries<'a> {
                 self.collector.set_first_arrival(Some(first(arrival)));
                 nanos
             }
-            Some(nanos) if id.is_stored || nanos % 1000 != 0 => nanos,
+            Some(nanos) if id.is_stored => nanos,
+            Some(nanos) if nanos % 1000 != 0 => {
+                order.separate_once((&entry.labels, &entry.sent, &entry.metadata, &entry.line), id, nanos)
+            }
             Some(nanos) => first(refined(nanos)),
         }
     }

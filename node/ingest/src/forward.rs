@@ -65,6 +65,11 @@ impl Message {
         }
     }
 
+    /// Returns the encoded events.
+    pub fn events(&self) -> &Bytes {
+        &self.events
+    }
+
     /// Returns whether the sender may expect an acknowledgement.
     pub fn is_acknowledged(&self) -> bool {
         self.id.is_some()
@@ -128,18 +133,24 @@ struct Progress {
 
 impl Progress {
     /// Gives an entry its id. Equal entries of a list get different times, which depend on nothing but their message, so
-    /// that all nodes store it alike. Single events keep the order of their arrival instead.
-    fn identify(&mut self, limits: &Limits, entry: &mut Entry) {
+    /// that all nodes store it alike. Single events keep the order of their arrival instead. `next` is the time of the next event.
+    fn identify(&mut self, limits: &Limits, entry: &mut Entry, next: Option<i64>) {
         let Some(id) = &mut self.id else { return };
         id.index += 1;
-        if let Some(nanos) = entry.nanos.filter(|nanos| id.is_stored && nanos % 1000 == 0) {
+        let mut id = id.clone();
+        if let Some(nanos) = entry.nanos.filter(|_| id.is_stored) {
             let distinct = self.repeats.get_or_insert_with(|| Repeats::new(TIMESTAMPS_MAX)).next(nanos);
-            let is_coarse = nanos % 1_000_000 == 0;
-            let shift = if is_coarse { 0 } else { checksum(id.name.as_bytes()) % SHIFT_NANOS_MAX };
-            entry.nanos = Some(distinct.saturating_add(shift.into()));
-            entry.field(limits, "fluent_chunk", if is_coarse { &id.name } else { "" });
+            // A time that events share is coarse, whatever its digits. Metadata on all events would multiply the series.
+            if nanos % 1_000_000 == 0 || distinct != nanos || next == Some(nanos) {
+                entry.nanos = Some(distinct);
+                entry.field(limits, "fluent_chunk", &id.name);
+            } else if nanos % 1000 == 0 {
+                entry.nanos = Some(nanos.saturating_add((checksum(id.name.as_bytes()) % SHIFT_NANOS_MAX).into()));
+            } else {
+                id.is_stored = false;
+            }
         }
-        entry.id = Some(id.clone());
+        entry.id = Some(id);
     }
 }
 
@@ -200,7 +211,8 @@ impl Decoder<'_> {
                 let ended = self.pieces.add(&piece, self.arrival.limits.line_bytes_max, self.bounds.now);
                 self.push_joined(&ended)?;
             } else {
-                self.push(&message.tag, event, &group)?;
+                let next = message.id.as_ref().and_then(|_| next_nanos(self.arrival, events));
+                self.push(&message.tag, event, &group, next)?;
             }
         }
         self.pieces.progress.group = group;
@@ -219,10 +231,10 @@ impl Decoder<'_> {
     }
 
     fn push_joined(&mut self, lines: &[OpenLine]) -> Result<(), BodyError> {
-        lines.iter().try_for_each(|line| self.push(&line.tag, Reader(&line.to_event()), ""))
+        lines.iter().try_for_each(|line| self.push(&line.tag, Reader(&line.to_event()), "", None))
     }
 
-    fn push(&mut self, tag: &str, event: Reader<'_>, group: &str) -> Result<(), BodyError> {
+    fn push(&mut self, tag: &str, event: Reader<'_>, group: &str, next: Option<i64>) -> Result<(), BodyError> {
         let Some(mut entry) = entry(self.arrival, tag, event) else {
             self.entries.rejected().add(|| "an event is not an array of a time and a record".to_owned());
             return Ok(());
@@ -232,7 +244,7 @@ impl Decoder<'_> {
             "fluent_group",
             &cut_plain(group, 2 * self.arrival.limits.metadata_bytes_max + 1),
         );
-        self.pieces.progress.identify(self.arrival.limits, &mut entry);
+        self.pieces.progress.identify(self.arrival.limits, &mut entry, next);
         self.entries.push_adapted(entry)
     }
 }
@@ -246,6 +258,12 @@ fn next_event<'a>(events: &mut Reader<'a>, is_single: bool) -> Option<Reader<'a>
     let mut event = rest.values(1)?;
     *events = rest;
     (event.token()? == Token::Array(2)).then_some(event)
+}
+
+/// Returns the time of the first of `events`.
+fn next_nanos(arrival: Arrival<'_>, mut events: Reader<'_>) -> Option<i64> {
+    events.token()?;
+    nanos(arrival, time_of(&mut events)?.0)
 }
 
 /// Recognises the events with the times -1 and -2, between which Fluent Bit puts the records of an OpenTelemetry

@@ -12,6 +12,8 @@ pub struct Order {
     counts: Arc<Mutex<Counts>>,
     /// The times that records with an id have got.
     given: Arc<Mutex<Counts>>,
+    /// The counts of equal records with a fine timestamp, and the time that each id has got.
+    fine: Arc<Mutex<Counts>>,
     hasher: RandomState,
     tenant: u64,
 }
@@ -62,6 +64,21 @@ impl Order {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         let earlier = counts.take(key).map_or_else(|| counts.forgotten.first_count(nanos), |(_, count)| count);
         counts.put(key, (nanos, earlier.wrapping_add(1)));
+        nanos.saturating_add(earlier.into())
+    }
+
+    /// Adds one nanosecond for each other id with this key and timestamp. A count that is forgotten begins again at 0, as on
+    /// another node, so a record that is sent again gets a time that one of these ids already has.
+    pub(crate) fn separate_once(&self, key: impl Hash, id: impl Hash, nanos: i64) -> i64 {
+        let key = self.hasher.hash_one((self.tenant, key, nanos));
+        let own_key = self.hasher.hash_one((key, id));
+        let mut fine = self.fine.lock().unwrap_or_else(PoisonError::into_inner);
+        let (_, earlier) = fine.take(own_key).unwrap_or_else(|| {
+            let (_, earlier) = fine.take(key).unwrap_or_default();
+            fine.put(key, (nanos, earlier.wrapping_add(1)));
+            (nanos, earlier)
+        });
+        fine.put(own_key, (nanos, earlier));
         nanos.saturating_add(earlier.into())
     }
 

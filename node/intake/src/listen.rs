@@ -3,6 +3,7 @@
 
 mod forward;
 mod sink;
+mod spool;
 mod stop;
 mod tcp;
 mod udp;
@@ -24,6 +25,7 @@ use tracing::info;
 
 use self::forward::{Session, Streamed};
 use self::sink::{Loss, Message, Sink};
+use self::spool::Spool;
 pub use self::stop::Stop;
 use crate::intake::Intake;
 
@@ -31,6 +33,7 @@ use crate::intake::Intake;
 pub struct Sockets {
     sockets: Vec<(Endpoint, Socket)>,
     settings: Listen,
+    config: Arc<Config>,
 }
 
 enum Socket {
@@ -71,7 +74,7 @@ impl Sockets {
             };
             sockets.push((endpoint.clone(), socket));
         }
-        Ok(Self { sockets, settings })
+        Ok(Self { sockets, settings, config: Arc::new(config.clone()) })
     }
 
     /// Starts to receive. The sockets close when the node has left the mesh, so that senders can choose another node.
@@ -90,6 +93,7 @@ impl Sockets {
                 endpoint,
                 clocks: self.settings.clocks(),
                 settings: self.settings.clone(),
+                config: self.config.clone(),
                 intake: intake.clone(),
                 metrics: metrics.clone(),
                 stop: stop.clone(),

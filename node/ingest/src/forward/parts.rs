@@ -20,6 +20,8 @@ pub struct Parts {
     remaining: Remaining,
     /// Whether options follow the events.
     has_options: bool,
+    /// See [`Parts::awaits_id`].
+    awaits_id: bool,
     /// `None` until the first bytes show the compression.
     unpacker: Option<Unpacker>,
     unpacked: BytesMut,
@@ -58,8 +60,8 @@ impl Parts {
         if Reader(head).values(1).is_some() {
             return None;
         }
-        // The id of the chunk comes after the events, so their beginning stands for it.
-        let id = Some(format!("{:08x}", checksum(head)));
+        // The beginning stands for the id if the caller cannot wait for it.
+        let id = (length == 3).then(|| format!("{:08x}", checksum(head)));
         let message = Message { tag: text(tag).into_owned(), id, ..Message::default() };
         input.advance(head.len() - reader.0.len());
         Some(Self::new(message, remaining, length == 3, event_bytes_max))
@@ -74,7 +76,8 @@ impl Parts {
 
     fn new(message: Message, remaining: Remaining, has_options: bool, event_bytes_max: usize) -> Self {
         let framer = Framer::new(Framing::MessagePack, event_bytes_max);
-        Self { message, remaining, has_options, unpacker: None, unpacked: BytesMut::new(), framer, events: Vec::new() }
+        let (awaits_id, unpacked, events) = (has_options, BytesMut::new(), Vec::new());
+        Self { message, remaining, has_options, awaits_id, unpacker: None, unpacked, framer, events }
     }
 
     /// Consumes `input` until a part is full. Returns `None` if more input is needed. Only the last part is acknowledged.
@@ -105,6 +108,22 @@ impl Parts {
         self.remaining == Remaining::Nothing
     }
 
+    /// Returns whether the id of the message may follow. The caller must then hold back the events of each part for
+    /// [`Parts::held_part`], or call [`Parts::forgo_id`].
+    pub fn awaits_id(&self) -> bool {
+        self.awaits_id
+    }
+
+    /// Lets the beginning of the message stand for its id.
+    pub fn forgo_id(&mut self) {
+        self.awaits_id = false;
+    }
+
+    /// Returns an earlier part again, with the id that the message has now.
+    pub fn held_part(&self, events: Bytes, is_continued: bool) -> Message {
+        Message { events, is_continued, compression: None, chunk: None, ..self.message.clone() }
+    }
+
     /// Unpacks a small portion of the remaining `bytes`.
     fn unpack(&mut self, input: &mut BytesMut, bytes: usize) -> io::Result<()> {
         let unpacker = match &mut self.unpacker {
@@ -132,6 +151,9 @@ impl Parts {
             let mut read = Message::default();
             read.read_options(&options, Reader(&options));
             chunk = read.chunk;
+            if std::mem::take(&mut self.awaits_id) {
+                (self.message.id, self.message.is_other_signal) = (read.id, read.is_other_signal);
+            }
         }
         self.remaining = Remaining::Nothing;
         Ok(Some(self.part(chunk)))
@@ -139,7 +161,7 @@ impl Parts {
 
     fn part(&mut self, chunk: Option<Bytes>) -> Message {
         let events = std::mem::take(&mut self.events).into();
-        let part = Message { events, compression: None, chunk, ..self.message.clone() };
+        let part = Message { chunk, ..self.held_part(events, self.message.is_continued) };
         self.message.is_continued = true;
         part
     }
@@ -232,6 +254,7 @@ mod tests {
                     parts.iter().map(|part| (part.events.len() / 1010, part.is_continued, part.chunk.is_some()));
                 assert_eq!(Vec::from_iter(shown), [(1039, false, false), (1039, true, false), (922, true, true)]);
                 assert!(parts.iter().flat_map(|part| &part.events[..]).eq(&events) && rest == "next");
+                assert_eq!(parts[2].id.as_deref(), Some("id"));
             }
         }
         for damaged in [&members[..members.len() - 9], &zstd[..zstd.len() - 9], &[0xdd; 3000], &[b'x'; 99]] {

@@ -1,5 +1,6 @@
 //! Stores the Forward messages of one connection, and decides when to acknowledge them.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -7,9 +8,10 @@ use std::time::Instant;
 use bytes::BytesMut;
 use logmesh_ingest::forward::{self, Bounds, Parts, Pieces};
 use parking_lot::Mutex;
+use tracing::warn;
 
 use super::sink::Batch;
-use super::{Loss, Message, Sink};
+use super::{Loss, Message, Sink, Spool};
 use crate::intake::{IntakeError, run_blocking};
 
 /// The state between the messages of a connection: the long lines whose last piece has not arrived.
@@ -18,14 +20,16 @@ pub(super) struct Session<'a> {
     pieces: Pieces,
     /// The part of [`Sink::pieces_bytes`] that belongs to this connection.
     counted_bytes: usize,
+    /// The parts of a large message that wait for its id.
+    spool: Option<Spool>,
 }
 
 /// The outcome of [`Session::store_parts`].
 pub(super) enum Streamed {
-    /// The message needs more input. `has_stored` says whether a part was stored.
+    /// The message needs more input. `has_part` says whether a part was completed.
     Open {
         parts: Box<Parts>,
-        has_stored: bool,
+        has_part: bool,
     },
     Stored,
     /// The loss is counted, and the message is not acknowledged.
@@ -34,7 +38,7 @@ pub(super) enum Streamed {
 
 impl<'a> Session<'a> {
     pub(super) fn new(sink: &'a Sink) -> Self {
-        Self { sink, pieces: Pieces::default(), counted_bytes: 0 }
+        Self { sink, pieces: Pieces::default(), counted_bytes: 0, spool: None }
     }
 
     /// Stores messages, and returns the acknowledgements of all messages that have become durable.
@@ -60,7 +64,7 @@ impl<'a> Session<'a> {
 
     /// Stores the parts of a large message that `input` completes.
     pub(super) async fn store_parts(&mut self, mut parts: Box<Parts>, input: &mut BytesMut) -> Streamed {
-        let mut has_stored = false;
+        let mut has_part = false;
         while !parts.is_done() {
             let mut bytes = std::mem::take(input);
             let Ok(next) = run_blocking(move || (parts.next_part(&mut bytes), parts, bytes)).await else {
@@ -70,14 +74,21 @@ impl<'a> Session<'a> {
             let part;
             (part, parts, *input) = next;
             let Ok(part) = part.inspect_err(|error| self.sink.on_loss(Loss::Malformed, 1, error)) else {
+                // The id will never be read, however often the message is sent.
+                self.store_held(&parts).await;
                 return Streamed::Failed;
             };
-            let Some(part) = part else { return Streamed::Open { parts, has_stored } };
+            let Some(part) = part else { return Streamed::Open { parts, has_part } };
+            has_part = true;
+            if parts.awaits_id() {
+                let Err(error) = self.hold(&part).await else { continue };
+                warn!(endpoint = %self.sink.endpoint, %error, "cannot hold a chunk until its id arrives; its beginning stands for the id");
+                parts.forgo_id();
+            }
             // The acknowledgement also covers the pieces in earlier parts, so none may wait.
             let (bytes, pieces_bytes_max) =
                 (part.unpacked_bytes(0), if parts.is_done() { 0 } else { self.pieces_bytes_max() });
-            has_stored = self.deliver(vec![part], bytes, pieces_bytes_max).await;
-            if !has_stored {
+            if !self.store_held(&parts).await || !self.deliver(vec![part], bytes, pieces_bytes_max).await {
                 return Streamed::Failed;
             }
         }
@@ -108,6 +119,35 @@ impl<'a> Session<'a> {
             self.deliver(Vec::new(), 0, 0).await;
         }
         self.take_acknowledgements()
+    }
+
+    /// Appends a part to the spool.
+    async fn hold(&mut self, part: &forward::Message) -> io::Result<()> {
+        let (spool, config, events) = (self.spool.take(), self.sink.config.clone(), part.events().clone());
+        let push = move || {
+            spool.map_or_else(|| Spool::new(&config), Ok).map(|mut spool| (spool.push(&config, &events), spool))
+        };
+        let (outcome, spool) = run_blocking(push).await.expect("a spool does not panic")?;
+        self.spool = Some(spool);
+        outcome
+    }
+
+    /// Stores the parts in the spool. Returns whether all are stored.
+    async fn store_held(&mut self, parts: &Parts) -> bool {
+        let (mut spool, mut is_continued) = (self.spool.take(), false);
+        while let Some(mut held) = spool.take() {
+            let (events, held) = run_blocking(move || (held.pop(), held)).await.expect("a spool does not panic");
+            let Ok(events) = events.inspect_err(|error| self.sink.on_loss(Loss::Incomplete, 1, error)) else {
+                return false;
+            };
+            let Some(events) = events else { break };
+            let (bytes, part) = (events.len(), parts.held_part(events, is_continued));
+            if !self.deliver(vec![part], bytes, self.pieces_bytes_max()).await {
+                return false;
+            }
+            (spool, is_continued) = (Some(held), true);
+        }
+        true
     }
 
     /// Returns whether the messages are stored.

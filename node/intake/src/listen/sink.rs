@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use logmesh_ingest::{Accepted, Arrival, BodyError, gelf, syslog};
+use logmesh_runtime::config::Config;
 use logmesh_runtime::config::listen::{Endpoint, Listen, Protocol};
 use logmesh_runtime::metrics::Metrics;
 use parking_lot::Mutex;
@@ -21,6 +22,7 @@ use crate::intake::{Delivery, Intake, IntakeError};
 pub(super) struct Sink {
     pub(super) endpoint: Endpoint,
     pub(super) settings: Listen,
+    pub(super) config: Arc<Config>,
     pub(super) clocks: syslog::Clocks,
     pub(super) intake: Arc<Intake>,
     pub(super) metrics: Arc<Metrics>,

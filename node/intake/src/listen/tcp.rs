@@ -203,13 +203,13 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Connection<'a, S> {
             let (sink, before) = (&self.listener.sink, self.buffer.len());
             let streamed = self.session.store_parts(parts, &mut self.buffer).await;
             sink.metrics.on_body(sink.endpoint.scheme, before.saturating_sub(self.buffer.len()));
-            let has_stored;
-            (parts, has_stored) = match streamed {
-                Streamed::Open { parts, has_stored } => (parts, has_stored),
+            let has_part;
+            (parts, has_part) = match streamed {
+                Streamed::Open { parts, has_part } => (parts, has_part),
                 Streamed::Stored => return Ok(()),
                 Streamed::Failed => return Err(ConnectionError::Abandoned),
             };
-            if let Some((_, deadline)) = self.large.as_mut().filter(|_| has_stored) {
+            if let Some((_, deadline)) = self.large.as_mut().filter(|_| has_part) {
                 *deadline = Instant::now() + TRANSFER_TIMEOUT;
             }
             if self.read().await? {

@@ -92,7 +92,6 @@ fn a_large_chunk_is_stored_in_parts_and_once() {
     let plain = packed(&events(second, "plain", 20_000), "1");
     // A sender that loses its connection sends the whole chunk again.
     _ = connect(address).write_all(&plain[..plain.len() / 2]);
-    eventually(LONG_TIMEOUT, "a part is stored", || (count(client, r#"{job="fluent"}"#) > 0).then_some(()));
     send(address, &plain, "1");
     let array = [&b"\x93\xa1t\xdc"[..], &20_000_u16.to_be_bytes(), &events(second, "array", 20_000), &options("2")];
     send(address, &array.concat(), "2");
@@ -103,6 +102,42 @@ fn a_large_chunk_is_stored_in_parts_and_once() {
     for name in ["plain", "array", "small", "large"] {
         assert_eq!(count(client, &format!(r#"{{job="fluent"}} |= "{name}""#)), 20_000, "{name}");
     }
+}
+
+#[test]
+fn large_chunks_that_begin_alike_count_by_their_ids() {
+    let _turn = Weight::Heavy.turn();
+    let (_directory, mut node, address) = start(&["forward+tcp"], |plan| plan);
+    let (client, second) = (&node.client(), Timestamp::now().as_second());
+    let chunk = |id| packed(&[events(second, "equal", 1).repeat(5000), event(second, id)].concat(), id);
+    ["1", "2"].into_iter().for_each(|id| send(address, &chunk(id), id));
+    assert_eq!(count(client, r#"{job="fluent"}"#), 10_002);
+    node.kill9();
+    node.restart();
+    send(address, &chunk("2"), "2");
+    assert_eq!(count(client, r#"{job="fluent"}"#), 10_002);
+}
+
+#[test]
+fn equal_events_with_fine_times_count_by_their_ids() {
+    let _turn = Weight::Light.turn();
+    let (_directory, mut node, address) = start(&["forward+tcp"], |plan| plan);
+    let (client, second) = (&node.client(), Timestamp::now().as_second() as u32 - 1);
+    let fine = |nanos: u32, line: &str| {
+        [&b"\x92\xd7\0"[..], &second.to_be_bytes(), &nanos.to_be_bytes(), &event(0, line)[6..]].concat()
+    };
+    let events = [fine(123_456_789, "nanos").repeat(3), fine(234_567_000, "micros").repeat(1000), fine(7, "lone")];
+    let send_all = |ids: &[&str]| {
+        for id in ids {
+            send(address, &packed(&events.concat(), id), id);
+            send(address, &[b"\x94\xa1t", &fine(9, "single")[1..], &options(id)].concat(), id);
+        }
+        ["nanos", "micros", "lone", "single"].map(|line| count(client, &format!("{{job=`fluent`}} |= {line:?}")))
+    };
+    assert_eq!(send_all(&["A", "B", "A"]), [6, 2000, 2, 2]);
+    node.kill9();
+    node.restart();
+    assert_eq!(send_all(&["B", "A"]), [6, 2000, 2, 2]);
 }
 
 #[test]
