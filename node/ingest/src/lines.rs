@@ -107,8 +107,8 @@ pub fn decode_as(
 fn shift_of(mut times: Times, encoding: Option<&'static Encoding>, body: &[u8]) -> Shift {
     let (mut splitter, mut shift) = (Splitter::new(encoding, usize::MAX), Shift::new(None));
     let first = Vec::from_iter(splitter.lines(body, true).filter(|line| !line.is_blank()).take(2));
-    let mut given = Vec::from_iter(first.iter().map(|line| times.of(&line.text, &Row::default(), &[])));
-    shift.apply(&Vec::from_iter(first.iter().map(|line| line.text.as_bytes())), &mut given);
+    let given = Vec::from_iter(first.iter().map(|line| times.of(&line.text, &Row::default(), &[])));
+    shift.begin(&Vec::from_iter(first.iter().map(|line| line.text.as_bytes())), &given);
     shift
 }
 
@@ -170,7 +170,7 @@ impl Times {
         }
         if self.has_format {
             self.last = found.map(|found| found.nanos).or(self.last);
-            return self.last.map_or(arrival, |last| self.shift.moved(self.repeats.next(last)));
+            return self.last.map_or(arrival, |last| self.shift.moved(line.as_bytes(), self.repeats.next(last)));
         }
         // A field such as `date` or a wrong guess of the zone must not get a line rejected.
         let is_certain =
@@ -324,10 +324,9 @@ mod tests {
             (None, &format!("{fine}\n{fine}"), &[7 - SECOND, 8 - SECOND]),
         ] {
             let found = times_and_lines([None, None, zone], body.as_bytes());
-            let shift = found[0].0 - expected[0];
-            assert!(if zone.is_some() { (1..1_000_000).contains(&shift) } else { shift == 0 }, "{body}");
-            let times = Vec::from_iter(found.iter().map(|row| row.0 - shift));
-            assert_eq!(times, expected, "{body}");
+            let shifts = if zone.is_some() { 1..1_000_000 } else { 0..1 };
+            assert_eq!(found.len(), expected.len(), "{body}");
+            assert!(found.iter().zip(expected).all(|(row, time)| shifts.contains(&(row.0 - time))), "{body}");
         }
         assert!(Reading::parse(None, Some("soon"), None).is_err() && Reading::parse(None, None, Some("Mars")).is_err());
     }

@@ -176,6 +176,10 @@ fn equal_lines_of_two_files_count_twice_and_a_file_that_is_pushed_again_adds_not
         ("e.log", "health", 6),
         ("f.log", "health", 7),
         ("e.log", "health", 7),
+        ("g.log", "health health g health", 10),
+        ("h.log", "health health h health", 11),
+        ("h.log.1", "health health h health health", 12),
+        ("g.log", "health health g health", 12),
     ] {
         assert_eq!(push(name, paths), expected, "{name}: {paths}");
     }
