@@ -111,6 +111,7 @@ pub(in crate::http) async fn status(
 pub(in crate::http) async fn preview(State(app): State<SharedApp>, request: Request) -> Result<Json<Preview>, Refused> {
     let (caller, params) = read(request).await?;
     let params = params.with("secret", "true");
+    caller.writable_tenant()?;
     let (log, start, end) = match time(&params, "start")? {
         Some(start) if start > Clock::timestamp() && !params.contains("text") => {
             (read_selection(&params)?.1, start, time(&params, "end")?.unwrap_or(start).max(start))
