@@ -69,8 +69,9 @@ fn curl_uses_both_versions_of_tls_and_of_http() {
         ("b", &mesh, &["--http1.1", "--tls-max", "1.2"], "HTTP/1.1"),
         ("c", &plain, &["--http2-prior-knowledge"], "HTTP/2"),
     ] {
+        let user = if mesh_used.nodes[0].plan.tls.is_some() { user.as_str() } else { "any:leftover" };
         let send = |path: &str, data: &str| {
-            curl(&mesh, &[flags, &["-u", &user, "--data-binary", data, &mesh_used.client(0).url(path)]].concat())
+            curl(&mesh, &[flags, &["-u", user, "--data-binary", data, &mesh_used.client(0).url(path)]].concat())
         };
         let pushed = send(&format!("/logmesh/v1/lines?app={app}"), &body);
         assert!(pushed.contains(&format!("{version} 204")), "{pushed}");

@@ -142,7 +142,7 @@ export async function order(text) {
 }
 
 /** Pushes records, each with its labels, to the nodes in turn. */
-export async function push(records, url) {
+export async function push(records, url, credentials = admin) {
   const shares = nodes.map(() => new Map());
   records.forEach(({ time = Date.now(), labels, line, metadata }, at) => {
     const streams = shares[at % nodes.length];
@@ -156,7 +156,7 @@ export async function push(records, url) {
     const body = JSON.stringify({ streams: [...streams.values()] });
     const reply = await fetch(`${url ?? nodes[at]}/loki/api/v1/push`, {
       method: "POST",
-      headers: { "content-type": "application/json", ...admin },
+      headers: { "content-type": "application/json", ...credentials },
       body,
     });
     assert.equal(reply.status, 204, await reply.text());

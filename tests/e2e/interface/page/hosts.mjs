@@ -16,7 +16,7 @@ await run(async open => {
     await page.locator("header.top").waitFor();
     return page;
   };
-  await push([{ labels: { app: "web" }, line: "sent by the forwarder" }], forwarder);
+  await push([{ labels: { app: "web" }, line: "sent by the forwarder" }], forwarder, {});
   const own = await open(forwarder);
   await says(own, "#answer", /^Only this host\. This node is a forwarder/);
   await look(own, "forwarder");
