@@ -333,7 +333,7 @@ const CRATES: Uses = &[
     ),
     ("node/alerts", &["analysis", "api", "experiment", "logql", "protocol", "query", "runtime", "store", "template"]),
     ("node/mcp", &["analysis", "api", "base", "logql"]),
-    ("node/access", &["api", "ingest", "logql", "protocol", "runtime"]),
+    ("node/access", &["api", "gossip", "ingest", "logql", "protocol", "runtime"]),
     (
         "node/intake",
         &["access", "analysis", "api", "collect", "ingest", "kubernetes", "logql", "protocol", "runtime", "store"],

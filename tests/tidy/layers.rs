@@ -155,7 +155,8 @@ const CRATES: &[Layered] = &[
     Layered { path: "node/admin", layers: ADMIN, shared_types: &[], methods_min: 0 },
 ];
 
-const ACCESS: Layers = &[("rights", "failures grant lost socket"), ("credentials", "token files oidc users")];
+const ACCESS: Layers =
+    &[("rights", "failures grant lost socket"), ("credentials", "token files oidc users private_secret")];
 const INTAKE: Layers = &[("basics", "rules"), ("forwarders", "forwarders forwarding"), ("entrances", "intake listen")];
 const ADMIN: Layers =
     &[("state", "views dashboards rules quotes archive services"), ("work", "changes objects transfer jobs")];

@@ -6,6 +6,7 @@ mod files;
 mod grant;
 pub mod lost;
 mod oidc;
+pub mod private_secret;
 mod socket;
 mod token;
 mod users;

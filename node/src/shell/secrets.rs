@@ -3,9 +3,9 @@
 //! Releases before 0.4.0 took a public one instead. That becomes a former secret, as does a private one that was replaced:
 //! it counts only for the members in the table, and only until all of them have the present one.
 
-mod private;
 mod transition;
 
+use logmesh_access::private_secret;
 use logmesh_gossip::Secret;
 use logmesh_protocol::replica::Recovered;
 use logmesh_runtime::config::Config;
@@ -28,7 +28,7 @@ impl Secrets {
             return Ok(Self { present: config.secrets.clone(), saved: SavedSecrets::default() });
         }
         let before = SavedSecrets::read(store).map_err(|error| RunError::Read(error.to_string()))?;
-        let private = config.secrets.is_empty().then(private::obtain);
+        let private = config.secrets.is_empty().then(private_secret::obtain);
         let mut saved = before.clone().unwrap_or_else(|| SavedSecrets {
             private: Some(Secret::development().reveal()),
             expects_tokens: !recovered.is_new() || recovered.policies.iter().any(|shard| !shard.is_empty()),

@@ -14,7 +14,7 @@ use rustix::process::geteuid;
 use tracing::{info, warn};
 
 /// Returns the secret of the first copy, or a new one, and writes it to all copies.
-pub(super) fn obtain() -> Secret {
+pub fn obtain() -> Secret {
     let temporary = std::env::temp_dir().join(format!("logmesh-{}.secret", geteuid().as_raw()));
     let open = |path: PathBuf| {
         let opened = SecretFile::lock(path.clone());
