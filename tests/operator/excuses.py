@@ -11,7 +11,7 @@ UNHEARD = "in all queries, tails and lists, as soon as a node knows it."
 # The answer is not compared.
 INCOMPLETE = "**`false`:** records may be missing."
 # The bytes of an erased line may be in a file or an object.
-BACKED_UP = "Backups and exports are not touched."
+BACKED_UP = "Earlier backups and exports are not touched."
 RETURNED = "Records that return after their erasure, as with an old disk or a restore, are erased again within seconds."
 COPIED_BACK = "An erasure notices an old object that you copy into the archive only while it waits for missing objects."
 
