@@ -40,13 +40,13 @@ pub struct Auth {
     pub audit: Recorder,
 }
 
-/// What a client without a token may do.
+/// The rights of a client without a token.
 pub enum Tokenless {
-    /// Nothing: the node requires tokens.
+    /// None, because the node requires tokens.
     Refused,
-    /// What its Unix user may do.
+    /// The rights of its Unix user.
     Users(LocalUsers),
-    /// Everything, because the operator has turned the protection off.
+    /// All rights, because the operator has turned the protection off.
     Admins,
 }
 

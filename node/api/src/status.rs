@@ -62,7 +62,7 @@ pub struct Status {
     pub doubtful_times: Vec<DoubtfulTimes>,
     /// The received records that were cut at a limit, since the start of the node.
     pub cut_records: Vec<CutRecords>,
-    /// What the sockets for syslog, GELF and Forward have dropped, since the start of the node.
+    /// The messages that the sockets for syslog, GELF and Forward have dropped since the start of the node.
     pub socket_drops: Vec<SocketDrops>,
     /// What decides when records expire.
     pub expiry: Expiry,

@@ -39,7 +39,7 @@ pub(crate) struct Found {
     pub(crate) verdict: Verdict,
 }
 
-/// What happens to the lines of a pod, apart from its exclusions.
+/// Decides whether the lines of a pod may be read. Its exclusions apply in addition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// The exclusions are known. Or the API server works and has no such pod, as for a static pod without a mirror.

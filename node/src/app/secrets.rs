@@ -1,4 +1,4 @@
-//! What the store remembers about the secrets of this node, and about the tokens from before the mesh was safe.
+//! The saved secrets of this node, and the list of tokens that any user of a host could have made.
 
 use std::collections::BTreeSet;
 

@@ -119,7 +119,7 @@ pub(crate) fn plan(mesh: &Mesh, name: &str) -> NodePlan {
     plan
 }
 
-/// Makes a node run as the user `nobody`, who may be unable to reach the binary by its path.
+/// Makes a node run as the Unix user `nobody`. This works even if that user cannot open the path of the binary.
 pub(crate) fn as_nobody(mesh: &Mesh, plan: NodePlan) -> NodePlan {
     fs::set_permissions(mesh.directory(), Permissions::from_mode(0o755)).unwrap();
     fs::create_dir_all(&plan.data).unwrap();

@@ -59,7 +59,7 @@ pub(super) struct Holding<'a> {
     _lock: RwLockReadGuard<'a, ()>,
 }
 
-/// What chunks must have in common to be released together.
+/// The properties that chunks must share to be released together.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Kind {
     tenant: String,
