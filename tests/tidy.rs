@@ -88,7 +88,7 @@ fn the_server_stays_small() {
     assert!(
         lines <= SERVER_LINES_MAX,
         "node/src has {lines} lines, more than {SERVER_LINES_MAX}. It is only for handlers and the shell. Move what takes logs in \
-         to node/intake, credentials to node/access, shared objects and backups to node/admin, and queries to node/query"
+         to node/input/intake, credentials to node/server/access, shared objects and backups to node/server/admin, and queries to node/search/query"
     );
 }
 
@@ -102,7 +102,16 @@ fn only_the_server_knows_http() {
 
 #[test]
 fn background_jobs_are_supervised() {
-    let directories = ["", "api", "runtime", "query", "alerts", "access", "intake", "admin"];
+    let directories = [
+        "",
+        "server/api",
+        "mesh/runtime",
+        "search/query",
+        "server/alerts",
+        "server/access",
+        "input/intake",
+        "server/admin",
+    ];
     for file in directories.iter().flat_map(|directory| sources(&root().join("node").join(directory).join("src"))) {
         let (text, name) = (read_path(&file), within("node", &file));
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
@@ -113,10 +122,10 @@ fn background_jobs_are_supervised() {
     }
 }
 
-/// `node/cli/src/output.rs` keeps control characters from terminals.
+/// `node/tools/cli/src/output.rs` keeps control characters from terminals.
 #[test]
 fn commands_print_only_through_their_streams() {
-    for file in sources(&root().join("node/cli")).iter().filter(|file| !file.ends_with("output.rs")) {
+    for file in sources(&root().join("node/tools/cli")).iter().filter(|file| !file.ends_with("output.rs")) {
         let text = read_path(file).replace("().is_terminal()", "");
         let direct = ["io::stdout()", "io::stderr()"].into_iter().find(|call| text.contains(call));
         assert_eq!(direct, None, "{}: use output::stdout or output::stderr", file.display());
@@ -291,29 +300,29 @@ const CRATES: Uses = &[
     ("protocol/base", &[]),
     ("protocol", &["base"]),
     ("sim", &["protocol"]),
-    ("node/experiment", &[]),
-    ("node/generate", &[]),
-    ("node/manual", &[]),
-    ("node/blocks", &["base"]),
-    ("node/store", &["base", "blocks"]),
-    ("node/text", &[]),
-    ("node/ingest", &["base", "text"]),
-    ("node/bucket", &["text"]),
-    ("node/kubernetes", &["text"]),
-    ("node/collect", &["base", "ingest", "kubernetes"]),
-    ("node/template", &["base"]),
-    ("node/logql", &["base", "template"]),
-    ("node/analysis", &["base", "logql", "template"]),
-    ("node/export", &["base"]),
-    ("node/gossip", &["base"]),
-    ("node/net", &["base"]),
-    ("node/api", &["analysis", "base", "collect", "experiment", "logql", "protocol"]),
+    ("node/search/experiment", &[]),
+    ("node/tools/generate", &[]),
+    ("node/server/manual", &[]),
+    ("node/storage/blocks", &["base"]),
+    ("node/storage/store", &["base", "blocks"]),
+    ("node/input/text", &[]),
+    ("node/input/ingest", &["base", "text"]),
+    ("node/storage/bucket", &["text"]),
+    ("node/input/kubernetes", &["text"]),
+    ("node/input/collect", &["base", "ingest", "kubernetes"]),
+    ("node/search/template", &["base"]),
+    ("node/search/logql", &["base", "template"]),
+    ("node/search/analysis", &["base", "logql", "template"]),
+    ("node/storage/export", &["base"]),
+    ("node/mesh/gossip", &["base"]),
+    ("node/mesh/net", &["base"]),
+    ("node/server/api", &["analysis", "base", "collect", "experiment", "logql", "protocol"]),
     (
-        "node/runtime",
+        "node/mesh/runtime",
         &["bucket", "collect", "gossip", "ingest", "kubernetes", "logql", "protocol", "store", "template"],
     ),
     (
-        "node/query",
+        "node/search/query",
         &[
             "analysis",
             "api",
@@ -331,22 +340,25 @@ const CRATES: Uses = &[
             "template",
         ],
     ),
-    ("node/alerts", &["analysis", "api", "experiment", "logql", "protocol", "query", "runtime", "store", "template"]),
-    ("node/mcp", &["analysis", "api", "base", "logql"]),
-    ("node/access", &["api", "gossip", "ingest", "logql", "protocol", "runtime"]),
     (
-        "node/intake",
+        "node/server/alerts",
+        &["analysis", "api", "experiment", "logql", "protocol", "query", "runtime", "store", "template"],
+    ),
+    ("node/server/mcp", &["analysis", "api", "base", "logql"]),
+    ("node/server/access", &["api", "gossip", "ingest", "logql", "protocol", "runtime"]),
+    (
+        "node/input/intake",
         &["access", "analysis", "api", "collect", "ingest", "kubernetes", "logql", "protocol", "runtime", "store"],
     ),
     (
-        "node/admin",
+        "node/server/admin",
         &[
             "access", "alerts", "analysis", "api", "bucket", "gossip", "ingest", "intake", "logql", "net", "protocol",
             "query", "runtime", "store",
         ],
     ),
     (
-        "node/cli",
+        "node/tools/cli",
         &[
             "access",
             "alerts",
@@ -377,7 +389,7 @@ const CRATES: Uses = &[
 ];
 
 /// The crates whose modules have an order.
-const MODULES: &[(&str, Uses)] = &[("node/runtime/src", RUNTIME_MODULES), ("node/src", SERVER_MODULES)];
+const MODULES: &[(&str, Uses)] = &[("node/mesh/runtime/src", RUNTIME_MODULES), ("node/src", SERVER_MODULES)];
 
 const RUNTIME_MODULES: Uses = &[
     ("budget", &[]),
@@ -411,12 +423,12 @@ const STARTS_HTTP: &str = "shell/server.rs";
 
 /// The files and directories of `node` that may start tasks: the supervisor, and those whose tasks serve one request or output.
 const SPAWNS_TASKS: &[&str] = &[
-    "runtime/src/jobs.rs",
-    "alerts/src/notifier/sending.rs",
-    "query/src/matching.rs",
-    "query/src/tail.rs",
-    "query/src/workers.rs",
-    "intake/src/forwarding/link.rs",
+    "mesh/runtime/src/jobs.rs",
+    "server/alerts/src/notifier/sending.rs",
+    "search/query/src/matching.rs",
+    "search/query/src/tail.rs",
+    "search/query/src/workers.rs",
+    "input/intake/src/forwarding/link.rs",
     "src/http",
     "src/shell/cluster_events.rs",
     "src/shell/perform.rs",

@@ -43,7 +43,7 @@ jobs:
           path: |
             target/release
             target/rocksdb
-          key: release-${{ matrix.architecture }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'node/store/build.rs') }}
+          key: release-${{ matrix.architecture }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'node/storage/store/build.rs') }}
           restore-keys: release-${{ matrix.architecture }}-
       # The binary needs the C library of its build system or a newer one, so it is built on Debian 12.
       - name: Build the package and the archive

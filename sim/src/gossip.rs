@@ -1,4 +1,4 @@
-//! A model of gossip, based on chitchat 0.11 as `node/gossip` runs it. It covers the pace of rounds, peer selection, lost
+//! A model of gossip, based on chitchat 0.11 as `node/mesh/gossip` runs it. It covers the pace of rounds, peer selection, lost
 //! datagrams and failure detection. It leaves out that a large mesh keeps the pace of a small one for an older release.
 //!
 //! Each node stores the latest heartbeat and the latest announcement version of every other node. An exchange takes the
@@ -142,7 +142,7 @@ impl Gossip {
             called.push(state.dead[rng.random_range(0..state.dead.len())]);
         }
         sample(&state.suspects, 1, rng, &mut called);
-        // `node/gossip` also contacts nodes that are not live but whose addresses are known. It does this more often
+        // `node/mesh/gossip` also contacts nodes that are not live but whose addresses are known. It does this more often
         // while no node is live.
         let calls = if state.live.is_empty() {
             CALLS_ALONE
@@ -275,9 +275,9 @@ fn millis(nanos: u64) -> i32 {
     i32::try_from(nanos / 1_000_000).unwrap_or(i32::MAX)
 }
 
-/// Time between the gossip rounds of a node in a small mesh: `gossip_interval` in `node/gossip`.
+/// Time between the gossip rounds of a node in a small mesh: `gossip_interval` in `node/mesh/gossip`.
 pub const INTERVAL: Duration = Duration::from_millis(250);
-/// Number of nodes that are contacted per interval while no node is live, as in `node/gossip`.
+/// Number of nodes that are contacted per interval while no node is live, as in `node/mesh/gossip`.
 const CALLS_ALONE: usize = 3;
 /// In a large mesh, a node learns of new heads only every `nodes / NODES_PER_NEWS_TICK` intervals.
 const NODES_PER_NEWS_TICK: usize = 32;

@@ -8,25 +8,25 @@
 use logmesh_tests as harness;
 
 mod check;
-#[path = "../../node/logql/tests/cases/corpus.rs"]
+#[path = "../../node/search/logql/tests/cases/corpus.rs"]
 mod corpus;
 /// The engine's test code, which reads the cases and computes the expected answers.
 #[allow(dead_code, reason = "some parts are used only by the engine's own tests")]
-#[path = "../../node/logql/tests/cases/check.rs"]
+#[path = "../../node/search/logql/tests/cases/check.rs"]
 mod engine;
-#[path = "../../node/logql/tests/cases/logs.rs"]
+#[path = "../../node/search/logql/tests/cases/logs.rs"]
 mod logs;
-#[path = "../../node/logql/tests/cases/metric.rs"]
+#[path = "../../node/search/logql/tests/cases/metric.rs"]
 mod metric;
-#[path = "../../node/logql/tests/cases/metrics.rs"]
+#[path = "../../node/search/logql/tests/cases/metrics.rs"]
 mod metrics;
-#[path = "../../node/logql/tests/cases/parsers.rs"]
+#[path = "../../node/search/logql/tests/cases/parsers.rs"]
 mod parsers;
-#[path = "../../node/logql/tests/cases/refused.rs"]
+#[path = "../../node/search/logql/tests/cases/refused.rs"]
 mod refused;
-#[path = "../../node/logql/tests/cases/rules.rs"]
+#[path = "../../node/search/logql/tests/cases/rules.rs"]
 mod rules;
-#[path = "../../node/logql/tests/cases/shapes.rs"]
+#[path = "../../node/search/logql/tests/cases/shapes.rs"]
 mod shapes;
 
 #[test]

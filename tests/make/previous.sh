@@ -26,8 +26,8 @@ if [[ ! -x $binary ]]; then
     sed -i '/^\[profile\./,$d' "$source/Cargo.toml"
     sed -n '/^\[profile\./,$p' Cargo.toml | grep -v '^logmesh' >>"$source/Cargo.toml"
     # Cargo runs in this checkout, whose .cargo/config.toml leaves RocksDB to this build script.
-    if [[ ! -e $source/node/store/build.rs ]]; then
-        cp node/store/build.rs "$source/node/store"
+    if [[ -d $source/node/store && ! -e $source/node/store/build.rs ]]; then
+        cp node/storage/store/build.rs "$source/node/store"
         printf '[%s]\nversion = "*"\ndefault-features = false\n' build-dependencies.cc \
             dependencies.{librocksdb,lz4,zstd}-sys >>"$source/node/store/Cargo.toml"
     fi

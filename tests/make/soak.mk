@@ -28,7 +28,7 @@ STATISTICS := $(TARGET)/tmp/statistics
 soak-experiment: setup-tests ## check the tables for experiments against SciPy and statsmodels, and print simulated verdicts
 	python3 -m venv $(STATISTICS)
 	$(STATISTICS)/bin/pip install --quiet --no-compile numpy==2.6.0 scipy==1.18.1 statsmodels==0.15.0
-	$(STATISTICS)/bin/python -B node/experiment/tests/reference.py node/experiment/tests/reference.jsonl
+	$(STATISTICS)/bin/python -B node/search/experiment/tests/reference.py node/search/experiment/tests/reference.jsonl
 	cargo test -p logmesh-experiment --lib -- --nocapture
 
 soak-quality: setup-tests ## check the reference for the quality of models against scikit-learn and Fairlearn

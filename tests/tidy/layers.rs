@@ -143,16 +143,16 @@ fn calls(text: &str, owner: &str, method: &str) -> bool {
 }
 
 const CRATES: &[Layered] = &[
-    Layered { path: "node/store", layers: STORE, shared_types: &["Db", "View", "Store"], methods_min: 51 },
+    Layered { path: "node/storage/store", layers: STORE, shared_types: &["Db", "View", "Store"], methods_min: 51 },
     Layered {
-        path: "node/query",
+        path: "node/search/query",
         layers: QUERY,
         shared_types: &["Coordinator", "Local", "QueryService", "ScanResults"],
         methods_min: 80,
     },
-    Layered { path: "node/access", layers: ACCESS, shared_types: &[], methods_min: 0 },
-    Layered { path: "node/intake", layers: INTAKE, shared_types: &[], methods_min: 0 },
-    Layered { path: "node/admin", layers: ADMIN, shared_types: &[], methods_min: 0 },
+    Layered { path: "node/server/access", layers: ACCESS, shared_types: &[], methods_min: 0 },
+    Layered { path: "node/input/intake", layers: INTAKE, shared_types: &[], methods_min: 0 },
+    Layered { path: "node/server/admin", layers: ADMIN, shared_types: &[], methods_min: 0 },
 ];
 
 const ACCESS: Layers =

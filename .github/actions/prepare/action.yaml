@@ -24,5 +24,5 @@ runs:
         path: |
           /usr/local/cargo/registry
           /var/tmp/logmesh-target
-        key: debug-${{ env.COMPILER }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'node/store/build.rs') }}
+        key: debug-${{ env.COMPILER }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'node/storage/store/build.rs') }}
         restore-keys: debug-${{ env.COMPILER }}-

@@ -80,6 +80,6 @@ export function csvRow(cells: (string | number | null | undefined)[]): string {
   return `${cells.map(cell).join(",")}\n`;
 }
 
-/** The texts that get an apostrophe, so that no spreadsheet runs them. The same as in `node/export/src/text.rs`. */
+/** The texts that get an apostrophe, so that no spreadsheet runs them. The same as in `node/storage/export/src/text.rs`. */
 const FORMULA = /^(?:['\t\r\n]|[\p{White_Space}\p{Cc}\uFEFF]*[=+\-@\uFF1D\uFF0B\uFF0D\uFF20])/u;
 const COLUMNS_MAX = 200;

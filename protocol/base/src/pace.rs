@@ -1,7 +1,7 @@
 //! The pace of gossip: how often a node calls others, and how long it waits for a sign of life.
 //!
 //! Each exchange lists all nodes, so a larger mesh has fewer exchanges. Heartbeats then spread more slowly, and all nodes
-//! must allow for that. `node/gossip` and the simulator's model both follow this table. Times are in multiples of the
+//! must allow for that. `node/mesh/gossip` and the simulator's model both follow this table. Times are in multiples of the
 //! setting `node.gossip_interval`.
 
 /// The rules for the gossip rounds of one node.

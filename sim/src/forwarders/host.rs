@@ -1,4 +1,4 @@
-//! A forwarder: stores the lines of its host, and sends them as `node/intake/src/forwarding/sender.rs` does.
+//! A forwarder: stores the lines of its host, and sends them as `node/input/intake/src/forwarding/sender.rs` does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Failure detection for one peer, as in `node/gossip/src/detector.rs`.
+//! Failure detection for one peer, as in `node/mesh/gossip/src/detector.rs`.
 
 /// The failure detector of one node for one peer.
 #[derive(Clone, Copy, Debug, Default)]
@@ -60,7 +60,7 @@ impl FailureDetector {
 
 /// [`super::INTERVAL`] in milliseconds.
 pub(super) const INTERVAL_MILLIS: i64 = 250;
-/// `phi_threshold` in `node/gossip`.
+/// `phi_threshold` in `node/mesh/gossip`.
 const PHI: i64 = 16;
 /// Number of expected intervals that are added to the measured ones when the mean is computed, as in chitchat.
 const PRIOR: u16 = 5;

@@ -7,7 +7,7 @@ use rand::SeedableRng;
 
 use super::*;
 
-/// Reference times for the model and for chitchat (see `node/gossip/tests/conformance.rs`). Columns: number of nodes;
+/// Reference times for the model and for chitchat (see `node/mesh/gossip/tests/conformance.rs`). Columns: number of nodes;
 /// lost datagrams per thousand; milliseconds until half of the nodes, 90 % and all of them notice a failure;
 /// milliseconds until as many nodes know a new fact.
 const TIMES: &str = include_str!("times.csv");

@@ -1,4 +1,4 @@
-//! Runs the roster of duties on each host, as `node/alerts/src/duties` does. Duties only observe the rest of the simulation:
+//! Runs the roster of duties on each host, as `node/server/alerts/src/duties` does. Duties only observe the rest of the simulation:
 //! they have their own random numbers and use no bandwidth, so a seed has the same run with and without them.
 
 use std::collections::{BTreeMap, BTreeSet};

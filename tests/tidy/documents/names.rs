@@ -37,18 +37,19 @@ impl Names {
             words.extend(all.filter(|word| word.contains('_')).map(str::to_owned));
         }
         let mut settings = toml_keys(&read("deploy/logmesh.toml").replace("\n#", "\n"));
-        settings.extend(captures(r#": "(\w+\.\w+)", "#, &read("node/runtime/src/limits/limit.rs")));
+        settings.extend(captures(r#": "(\w+\.\w+)", "#, &read("node/mesh/runtime/src/limits/limit.rs")));
         let mut test_binaries = captures(r#"\[\[test\]\]\nname = "(\w+)""#, &read("tests/Cargo.toml"));
         test_binaries.extend(captures(r"(?m)/tests/(\w+)\.rs$", &files.join("\n")));
         let simulator = files.iter().filter(|path| *path == "sim/src/main.rs" || path.starts_with("sim/src/cli"));
         let simulator: String = simulator.map(|path| read(path)).collect();
         let simulator_fields = captures(r"#\[arg\(.*long.*\n +(?:pub\S* )?(\w+):", &simulator);
         let mut metrics = captures(r"(?m)^\| `(logmesh_\w+)`", &metrics_page);
-        let alerts = files.iter().filter(|path| path.starts_with("node/alerts/src/") && !path.ends_with("tests.rs"));
+        let alerts =
+            files.iter().filter(|path| path.starts_with("node/server/alerts/src/") && !path.ends_with("tests.rs"));
         metrics.extend(alerts.flat_map(|path| captures(r#""(logmesh_\w+)""#, &read(path))));
         // The condition `quality` has an annotation for each parameter of its question.
         let parameters =
-            captures(r#"\(\s*"(\w+)",\s*"[\w|=]+",\s*"[A-Z]"#, &read("node/experiment/src/quality/question.rs"));
+            captures(r#"\(\s*"(\w+)",\s*"[\w|=]+",\s*"[A-Z]"#, &read("node/search/experiment/src/quality/question.rs"));
         metrics.extend(parameters.iter().map(|name| format!("logmesh_{name}")));
         Self {
             commands: commands(&commands_page),

@@ -97,7 +97,7 @@ fn scrape(client: &Client) -> BTreeMap<String, Metric> {
 /// Returns the names of metrics and labels in the source: the texts that begin a call or a tuple. A node omits a metric
 /// that has no value, so only the source shows that one is missing.
 fn names_in_source() -> BTreeSet<String> {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/runtime/src");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/mesh/runtime/src");
     let modules = fs::read_dir(source.join("metrics")).expect("the directory exists");
     let files =
         modules.map(|entry| entry.expect("a directory can be listed").path()).chain([source.join("metrics.rs")]);
