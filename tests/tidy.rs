@@ -318,9 +318,10 @@ const CRATES: Uses = &[
     ("node/mesh/net", &["base"]),
     ("node/server/api", &["analysis", "base", "collect", "experiment", "logql", "protocol"]),
     (
-        "node/mesh/runtime",
+        "node/server/settings",
         &["bucket", "collect", "gossip", "ingest", "kubernetes", "logql", "protocol", "store", "template"],
     ),
+    ("node/mesh/runtime", &["bucket", "collect", "gossip", "ingest", "logql", "protocol", "settings", "store"]),
     (
         "node/search/query",
         &[
@@ -336,25 +337,38 @@ const CRATES: Uses = &[
             "net",
             "protocol",
             "runtime",
+            "settings",
             "store",
             "template",
         ],
     ),
     (
         "node/server/alerts",
-        &["analysis", "api", "experiment", "logql", "protocol", "query", "runtime", "store", "template"],
+        &["analysis", "api", "experiment", "logql", "protocol", "query", "runtime", "settings", "store", "template"],
     ),
     ("node/server/mcp", &["analysis", "api", "base", "logql"]),
-    ("node/server/access", &["api", "gossip", "ingest", "logql", "protocol", "runtime"]),
+    ("node/server/access", &["api", "gossip", "ingest", "logql", "protocol", "runtime", "settings"]),
     (
         "node/input/intake",
-        &["access", "analysis", "api", "collect", "ingest", "kubernetes", "logql", "protocol", "runtime", "store"],
+        &[
+            "access",
+            "analysis",
+            "api",
+            "collect",
+            "ingest",
+            "kubernetes",
+            "logql",
+            "protocol",
+            "runtime",
+            "settings",
+            "store",
+        ],
     ),
     (
         "node/server/admin",
         &[
             "access", "alerts", "analysis", "api", "bucket", "gossip", "ingest", "intake", "logql", "net", "protocol",
-            "query", "runtime", "store",
+            "query", "runtime", "settings", "store",
         ],
     ),
     (
@@ -378,13 +392,17 @@ const CRATES: Uses = &[
             "protocol",
             "query",
             "runtime",
+            "settings",
             "store",
             "template",
         ],
     ),
     (
         "tests",
-        &["api", "base", "bucket", "collect", "export", "ingest", "logql", "protocol", "runtime", "store", "template"],
+        &[
+            "api", "base", "bucket", "collect", "export", "ingest", "logql", "protocol", "runtime", "settings",
+            "store", "template",
+        ],
     ),
 ];
 
@@ -399,18 +417,15 @@ const RUNTIME_MODULES: Uses = &[
     ("proxy", &[]),
     ("signals", &[]),
     ("snapshot", &[]),
-    ("stages", &[]),
     ("user_work", &[]),
-    ("yaml", &[]),
-    ("config", &["stages"]),
-    ("tls", &["config", "jobs"]),
+    ("tls", &["jobs"]),
     ("metrics", &["jobs"]),
-    ("announce", &["config", "facts"]),
+    ("announce", &["facts"]),
     ("mesh", &["budget"]),
     ("policies", &["mesh"]),
     ("recorder", &["budget", "clock", "mesh", "policies"]),
-    ("shared_settings", &["announce", "config", "mesh"]),
-    ("limits", &["budget", "config", "metrics", "policies"]),
+    ("shared_settings", &["announce", "mesh"]),
+    ("limits", &["budget", "metrics", "policies"]),
 ];
 
 const SERVER_MODULES: Uses = &[("app", &[]), ("http", &["app"]), ("shell", &["app"]), ("main", &[])];

@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use logmesh::Ended;
-use logmesh_runtime::config::Config;
+use logmesh_settings::config::Config;
 use tikv_jemallocator::Jemalloc;
 
 /// The allocator of the C library keeps freed buffers for each thread that has sealed or scanned, which nearly doubles the

@@ -54,9 +54,9 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::maybe_done;
 use logmesh_protocol::replica::Input;
-use logmesh_runtime::config::Config;
 use logmesh_runtime::mesh::NodeState;
 use logmesh_runtime::signals::wait_for_signal;
+use logmesh_settings::config::Config;
 use tokio::time::timeout;
 use tracing::{info, warn};
 

@@ -48,7 +48,7 @@ const READERS: &[(&str, &str)] = &[
     ("tools/cli/src/baseline.rs", "for baseline/file/text.rs, which decompresses first"),
     ("tools/cli/src/delete.rs", "for read_all"),
     ("tools/cli/src/push/source.rs", "for Splitter"),
-    ("mesh/runtime/src/config/layers.rs", "for yaml::decode"),
+    ("server/settings/src/config/layers.rs", "for yaml::decode"),
     ("storage/bucket/src/bucket.rs", "objects"),
     ("storage/bucket/src/directory.rs", "objects"),
     ("tools/cli/src/backup/site.rs", "a directory, to lock it"),
@@ -59,6 +59,6 @@ const READERS: &[(&str, &str)] = &[
     ("src/shell/original.rs", "its own file"),
     ("storage/store/", "its own files"),
     ("input/collect/src/journal/rights.rs", "the files of systemd"),
-    ("mesh/runtime/src/config/host_memory.rs", "the kernel's figures of memory"),
+    ("server/settings/src/config/host_memory.rs", "the kernel's figures of memory"),
     ("input/intake/src/listen/udp.rs", "the kernel's table of sockets"),
 ];

@@ -37,7 +37,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
 use logmesh_api::manual;
-use logmesh_runtime::config::Own;
+use logmesh_settings::config::Own;
 
 use super::page;
 use super::refusal::Refused;

@@ -11,8 +11,8 @@ use axum::http::request::Parts;
 use logmesh_access::{Grant, Right, Tenants};
 use logmesh_logql::{is_same_selector, parse_stored_selector};
 use logmesh_query::Scope;
-use logmesh_runtime::config::check_tenant;
 use logmesh_runtime::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
+use logmesh_settings::config::check_tenant;
 use parking_lot::Mutex;
 
 use super::params::Params;

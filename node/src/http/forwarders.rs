@@ -22,10 +22,10 @@ use logmesh_protocol::forwarding::Details;
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::config::check_node_name;
 use logmesh_runtime::mesh::NodeState;
 use logmesh_runtime::policies::PolicyError;
 use logmesh_runtime::recorder::{Level, OwnRecord};
+use logmesh_settings::config::check_node_name;
 use tokio::time::{sleep, timeout};
 
 use self::batches::Turn;

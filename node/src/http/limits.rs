@@ -8,9 +8,9 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use logmesh_admin::changes::{Change, Subject};
 use logmesh_api::limits::{LimitValue, Limits, Override};
-use logmesh_runtime::config::{check_tenant, parse_duration, show_duration};
 use logmesh_runtime::limits::{Exceeded, Limit, Values, rows};
 use logmesh_runtime::recorder::RESERVED_TENANTS;
+use logmesh_settings::config::{check_tenant, parse_duration, show_duration};
 
 use super::changes::{Asked, apply};
 use super::params::Params;

@@ -11,9 +11,9 @@ use logmesh_logql::parse_selector;
 use logmesh_protocol::replica::ClassStatus;
 use logmesh_protocol::retention::{DEFAULT_NAME, Terms};
 use logmesh_runtime::clock::rfc3339;
-use logmesh_runtime::config::{check_tenant, parse_duration, parse_size, show_duration, show_size};
 use logmesh_runtime::policies::PolicyError;
 use logmesh_runtime::recorder::RESERVED_TENANTS;
+use logmesh_settings::config::{check_tenant, parse_duration, parse_size, show_duration, show_size};
 
 use super::changes::{Asked, apply};
 use super::params::Params;

@@ -5,7 +5,7 @@ use axum::http::Uri;
 use logmesh_admin::changes::{Change, Subject};
 use logmesh_api::settings::{Setting, Settings};
 use logmesh_protocol::mesh_settings::MeshSetting;
-use logmesh_runtime::config::{read_mesh_setting, show_mesh_setting};
+use logmesh_settings::config::{read_mesh_setting, show_mesh_setting};
 
 use super::changes::{Asked, apply};
 use super::params::Params;

@@ -15,12 +15,12 @@ use logmesh_protocol::version::Versions;
 use logmesh_query::locked_out::LockedOut;
 use logmesh_runtime::announce::PeerRefusal;
 use logmesh_runtime::clock::{Clock, rfc3339};
-use logmesh_runtime::config::listen::setting_against;
 use logmesh_runtime::jobs::Phase;
 use logmesh_runtime::mesh;
 use logmesh_runtime::policies::PolicyTable;
 use logmesh_runtime::policies::kinds::{Join, Kind};
 use logmesh_runtime::policies::retention::is_far_exceeded;
+use logmesh_settings::config::listen::setting_against;
 use logmesh_store::Stats;
 
 use super::{receivers, retention, settings};

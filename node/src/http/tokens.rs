@@ -10,7 +10,7 @@ use logmesh_access::{Grant, Right, StoredToken, TOKEN_ROWS, Tenants, Token, read
 use logmesh_api::tokens::{self, Identity, NewToken};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::{Clock, rfc3339};
-use logmesh_runtime::config::{check_tenant, show_duration};
+use logmesh_settings::config::{check_tenant, show_duration};
 
 use super::caller::{Caller, TENANTS_MAX};
 use super::params::Params;

@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use logmesh_access::{LocalUsers, TOKEN_FILE, Token, Tokenless};
-use logmesh_runtime::config::{AuthMode, Own};
+use logmesh_settings::config::{AuthMode, Own};
 use tracing::info;
 
 /// Returns what clients without a token may do, or `None` if the node must not start.

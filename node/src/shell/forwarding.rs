@@ -8,8 +8,8 @@ use logmesh_intake::forwarding::deposits::Depositor;
 use logmesh_intake::forwarding::sender::{Holdings, Parts, Sender};
 use logmesh_protocol::config::Config as MachineConfig;
 use logmesh_query::Horizon;
-use logmesh_runtime::config::Config;
 use logmesh_runtime::jobs::Outcome;
+use logmesh_settings::config::Config;
 
 use crate::app::SharedApp;
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use logmesh_protocol::replica::{MemberState, Replica};
 use logmesh_query::{Deleted, Feed, Masks};
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::config::Config;
 use logmesh_runtime::jobs::Jobs;
 use logmesh_runtime::mesh::{Mesh, NodeState};
 use logmesh_runtime::metrics::Metrics;
 use logmesh_runtime::policies::Policies;
+use logmesh_settings::config::Config;
 use logmesh_store::Store;
 use tokio::sync::{oneshot, watch};
 

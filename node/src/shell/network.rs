@@ -10,7 +10,7 @@ use logmesh_protocol::reading::Reading;
 use logmesh_protocol::version::Versions;
 use logmesh_query::FOLLOWERS_MAX;
 use logmesh_runtime::announce;
-use logmesh_runtime::config::Config;
+use logmesh_settings::config::Config;
 
 use super::secrets::Secrets;
 use super::{RunError, original};

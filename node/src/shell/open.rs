@@ -11,8 +11,8 @@ use logmesh_protocol::deletion::DeletionTable;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{Recovered, RecoveredSegment};
 use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_runtime::config::Config;
 use logmesh_runtime::shared_settings::SETTINGS_KEY;
+use logmesh_settings::config::Config;
 use logmesh_store::{Settings as StoreSettings, Store};
 use tracing::info;
 

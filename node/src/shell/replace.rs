@@ -7,8 +7,8 @@ use logmesh_access::lost::{ReplaceError, find_lost, may_be_id};
 use logmesh_api::members::NamedMember;
 use logmesh_gossip::{Gossip, Snapshot};
 use logmesh_protocol::pace::Pace;
-use logmesh_runtime::config::Config;
 use logmesh_runtime::{announce, facts};
+use logmesh_settings::config::Config;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 

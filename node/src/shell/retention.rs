@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use logmesh_protocol::replica::{ClassStatus, Input};
 use logmesh_protocol::segment::SegmentId;
-use logmesh_runtime::config::{show_duration, show_size};
 use logmesh_runtime::jobs::{Failure, Outcome};
 use logmesh_runtime::policies::retention::is_far_exceeded;
+use logmesh_settings::config::{show_duration, show_size};
 use logmesh_store::Store;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;

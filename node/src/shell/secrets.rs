@@ -8,7 +8,7 @@ mod transition;
 use logmesh_access::private_secret;
 use logmesh_gossip::Secret;
 use logmesh_protocol::replica::Recovered;
-use logmesh_runtime::config::Config;
+use logmesh_settings::config::Config;
 use logmesh_store::Store;
 
 pub(super) use self::transition::start;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use logmesh_collect::Sources;
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::config::Config;
 use logmesh_runtime::tls::Acceptor;
+use logmesh_settings::config::Config;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 

@@ -18,13 +18,13 @@ use logmesh_ingest::{Accepted, BodyError, Limits, Order, Rejected, Untimely, dec
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::budget::{Budget, Share};
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::config::Config;
 use logmesh_runtime::limits::{Limiter, Tenant};
 use logmesh_runtime::mesh::{Groups, Join, Mesh, NodeState, Push, Refusal};
 use logmesh_runtime::metrics::Metrics;
 use logmesh_runtime::policies::Policies;
 use logmesh_runtime::policies::retention::Classifier;
 use logmesh_runtime::shared_settings::SharedSettings;
+use logmesh_settings::config::Config;
 use logmesh_store::{Commit, CommitError, SettingChanges, Store};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};

@@ -12,12 +12,12 @@ use std::io;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use logmesh_runtime::config::Config;
-use logmesh_runtime::config::listen::{Endpoint, Listen, Transport};
 use logmesh_runtime::jobs::{Jobs, Outcome};
 use logmesh_runtime::mesh::NodeState;
 use logmesh_runtime::metrics::Metrics;
 use logmesh_runtime::tls::{Acceptor, Expiries, TlsError};
+use logmesh_settings::config::Config;
+use logmesh_settings::config::listen::{Endpoint, Listen, Transport};
 use thiserror::Error;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;

@@ -17,8 +17,8 @@ use logmesh_protocol::time::Timestamp;
 use logmesh_protocol::version::Versions;
 use tracing::warn;
 
-use crate::config::{MeshWide, show_mesh_setting};
 use crate::facts;
+use logmesh_settings::config::{MeshWide, show_mesh_setting};
 
 /// Publishes the state machine's announcements by gossip.
 pub struct Announcer {

@@ -1,4 +1,4 @@
-//! The shared services of a running node: settings, clock, jobs, TLS, metrics, limits, and the handles to the state
+//! The shared services of a running node: clock, jobs, TLS, metrics, limits, and the handles to the state
 //! machine and to gossip.
 //!
 //! This crate must never know queries, alerts or HTTP.
@@ -6,7 +6,6 @@
 pub mod announce;
 pub mod budget;
 pub mod clock;
-pub mod config;
 pub mod facts;
 pub mod jobs;
 pub mod limits;
@@ -18,7 +17,5 @@ pub mod recorder;
 pub mod shared_settings;
 pub mod signals;
 pub mod snapshot;
-pub mod stages;
 pub mod tls;
 pub mod user_work;
-pub mod yaml;

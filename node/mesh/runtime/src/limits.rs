@@ -23,9 +23,9 @@ pub use self::streams::{Arrival, Moved};
 use self::tenant::Usage;
 pub use self::tenant::{Exceeded, Readers, Tenant};
 pub use self::values::{Values, key, rows};
-use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::policies::PolicyTable;
+use logmesh_settings::config::Config;
 
 /// Knows the limits and the usage of all tenants.
 pub struct Limiter {

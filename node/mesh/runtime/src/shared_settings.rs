@@ -11,8 +11,8 @@ use tokio::sync::{Mutex, watch};
 use tracing::{error, info, warn};
 
 use crate::announce;
-use crate::config::{MeshWide, show_mesh_setting};
 use crate::mesh::Mesh;
+use logmesh_settings::config::{MeshWide, show_mesh_setting};
 
 /// The mesh-wide settings of this node.
 pub struct SharedSettings {

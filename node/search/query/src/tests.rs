@@ -236,7 +236,7 @@ impl Node {
             silent_after: TIMEOUT,
             pacer: crate::Pacer::new(5),
         };
-        let mut config = logmesh_runtime::config::Config::default();
+        let mut config = logmesh_settings::config::Config::default();
         config.query.timeout = TIMEOUT;
         let service = QueryService::new(coordinator, &policies, &join.subscribe(), &Arc::new(Metrics::new()), &config);
         Self { service: Arc::new(service), store, segment, seen, join, incoming, _directory: directory }

@@ -7,8 +7,8 @@ use logmesh_api::hosts::ALL_TENANTS;
 use logmesh_logql::{RegexAllowance, Selector, StreamMatcher};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::config::check_tenant;
 use logmesh_runtime::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
+use logmesh_settings::config::check_tenant;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 

@@ -2,7 +2,7 @@
 
 use logmesh_api::members::{NamedMember, SHORT_ID_CHARS};
 use logmesh_protocol::id::NodeId;
-use logmesh_runtime::config::nearest;
+use logmesh_settings::config::nearest;
 use thiserror::Error;
 
 /// Why a node cannot take the place of another.

@@ -11,8 +11,8 @@ mod roles;
 use std::sync::Arc;
 
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::config::{Config, OidcSettings};
 use logmesh_runtime::jobs::Jobs;
+use logmesh_settings::config::{Config, OidcSettings};
 use serde_json::{Value, json};
 use thiserror::Error;
 use tokio::sync::Semaphore;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use logmesh_runtime::config::Own;
+use logmesh_settings::config::Own;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tracing::warn;

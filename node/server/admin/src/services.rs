@@ -9,13 +9,13 @@ use logmesh_protocol::id::NodeId;
 use logmesh_query::archive::Archive;
 use logmesh_query::{Deleted, QueryService};
 use logmesh_runtime::announce::Seen;
-use logmesh_runtime::config::Config;
 use logmesh_runtime::facts::OUTLOOK;
 use logmesh_runtime::jobs::Jobs;
 use logmesh_runtime::mesh::{Join, Mesh};
 use logmesh_runtime::metrics::Metrics;
 use logmesh_runtime::policies::Policies;
 use logmesh_runtime::shared_settings::SharedSettings;
+use logmesh_settings::config::Config;
 use logmesh_store::Store;
 use tokio::sync::watch;
 

@@ -13,7 +13,7 @@ use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_query::{QueryError, QueryService, Scope, combine};
 use logmesh_runtime::clock::rfc3339;
-use logmesh_runtime::config::show_duration;
+use logmesh_settings::config::show_duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::periods::Periods;

@@ -14,10 +14,10 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::announce::Seen;
-use logmesh_runtime::config::{check_tenant, parse_duration, show_duration};
 use logmesh_runtime::facts::lacks_pagers;
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
 use logmesh_runtime::recorder::RESERVED_TENANTS;
+use logmesh_settings::config::{check_tenant, parse_duration, show_duration};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 

@@ -9,10 +9,10 @@ use logmesh_logql::{is_same_selector, parse_timestamp};
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::rfc3339;
-use logmesh_runtime::config::{parse_duration, show_duration};
 use logmesh_runtime::policies::kinds::Kind;
 use logmesh_runtime::policies::slots::{Layout, Slots, Writer, id_of};
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
+use logmesh_settings::config::{parse_duration, show_duration};
 
 use super::alert::{Notice, Pairs};
 use super::matchers::Matchers;

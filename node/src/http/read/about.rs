@@ -6,8 +6,8 @@ use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use logmesh_logql as logql;
-use logmesh_runtime::config::Config;
 use logmesh_runtime::limits::Limit;
+use logmesh_settings::config::Config;
 use serde_json::{Value, json};
 
 use super::super::caller::Caller;

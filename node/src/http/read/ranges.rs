@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use logmesh_runtime::config::QueryLimits;
 use logmesh_runtime::limits::{Limit, Readers};
+use logmesh_settings::config::QueryLimits;
 
 use super::client::Client;
 use crate::app::App;

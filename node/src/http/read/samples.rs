@@ -8,7 +8,7 @@ use axum::response::Response;
 use logmesh_alerts::kept::{Combine, Figure, Wanted};
 use logmesh_query::QueryError;
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::config::show_duration;
+use logmesh_settings::config::show_duration;
 use tokio::time::timeout;
 
 use super::super::refusal::Refused;

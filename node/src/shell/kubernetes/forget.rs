@@ -7,11 +7,11 @@ use logmesh_kubernetes::{Api, ApiError};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{Input, MemberState, MemberStatus};
 use logmesh_runtime::announce::Seen;
-use logmesh_runtime::config::check_node_name;
 use logmesh_runtime::facts::REPAIRING;
 use logmesh_runtime::jobs::{Failure, Outcome};
 use logmesh_runtime::mesh::Join;
 use logmesh_runtime::recorder::{Level, OwnRecord, Recorder};
+use logmesh_settings::config::check_node_name;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 

@@ -7,8 +7,8 @@ use futures::FutureExt;
 use logmesh_kubernetes::Api;
 use logmesh_protocol::codec;
 use logmesh_protocol::member::ZONE_BYTES_MAX;
-use logmesh_runtime::config::{Config, check_node_name};
 use logmesh_runtime::jobs::Outcome;
+use logmesh_settings::config::{Config, check_node_name};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use logmesh_access::TOKEN_FILE;
-use logmesh_runtime::config::{Loaded, Typed};
+use logmesh_settings::config::{Loaded, Typed};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;

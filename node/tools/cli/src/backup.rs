@@ -17,7 +17,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, Subcommand};
 use logmesh_bucket::Location;
 use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::config::parse_duration;
+use logmesh_settings::config::parse_duration;
 use serde_json::json;
 
 use self::link::{Link, LinkFlags};

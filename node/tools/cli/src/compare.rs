@@ -9,7 +9,7 @@ use logmesh_analysis::compare::{
 };
 use logmesh_api::wording::{describe, human_range, measured_field, measurement};
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_runtime::config::parse_duration;
+use logmesh_settings::config::parse_duration;
 use serde::Deserialize;
 
 use super::client::{Answer, Client, Target};

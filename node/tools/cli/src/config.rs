@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use logmesh_runtime::config::{Loaded, reference};
+use logmesh_settings::config::{Loaded, reference};
 
 use super::output::{stdout, warn};
 use super::run::Flags;

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand, value_parser};
 use jiff::Timestamp;
 use logmesh_api::forwarding::KEY_PREFIX;
 use logmesh_api::hosts::{KEYS_PATH, KeyTerms, ListedKey};
-use logmesh_runtime::config::{parse_duration, parse_size, show_duration, show_size};
+use logmesh_settings::config::{parse_duration, parse_size, show_duration, show_size};
 
 use super::client::{Client, Target};
 use super::output::{counted, human_count, printable, stderr, stdout, table, warn};

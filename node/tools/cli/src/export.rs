@@ -15,7 +15,7 @@ use logmesh_bucket::Location;
 use logmesh_export::{Format, Schema};
 use logmesh_logql::{Expr, parse};
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_runtime::config::parse_size;
+use logmesh_settings::config::parse_size;
 
 use self::destination::Destination;
 use self::fields::Fields;

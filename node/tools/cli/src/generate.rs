@@ -16,7 +16,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use logmesh_generate::{Generator, Kind};
-use logmesh_runtime::config::{parse_duration, parse_size};
+use logmesh_settings::config::{parse_duration, parse_size};
 
 use self::batches::{Batch, Batches};
 use self::files::PushFiles;

@@ -50,13 +50,13 @@ impl Import {
         let Some(path) = self.file else { return self.loki.run() };
         let file = path.display();
         let unreadable = |source| Failure::File { what: format!("cannot read {file}"), source };
-        let bytes = logmesh_runtime::config::read_bytes(&path).map_err(unreadable)?;
+        let bytes = logmesh_settings::config::read_bytes(&path).map_err(unreadable)?;
         let refused = |why| Failure::Usage(format!("{file} {}", others::refusal(&bytes).unwrap_or(why)));
         let translation = Translation::of(&bytes).map_err(refused)?;
         stdout().write_all(print::to_toml(&translation.settings, &translation.notes).as_bytes())?;
         translation.notes.warnings.iter().for_each(|warning| warn(&printable(warning)));
         let invalid = |error| Failure::NotDone(format!("correct the result by hand: {error}"));
-        translation.settings.check(logmesh_runtime::stages::compile).map(|()| Exit::Done).map_err(invalid)
+        translation.settings.check(logmesh_settings::stages::compile).map(|()| Exit::Done).map_err(invalid)
     }
 }
 

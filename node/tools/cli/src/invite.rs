@@ -11,7 +11,7 @@ use logmesh_api::members::NamedMember;
 use logmesh_api::rules::{self, ListedRule};
 use logmesh_api::status::{MemberState, Status};
 use logmesh_gossip::Secret;
-use logmesh_runtime::config::{Own, parse_duration, show_duration};
+use logmesh_settings::config::{Own, parse_duration, show_duration};
 use serde_json::{Value, json};
 
 use super::consent::say;

@@ -15,7 +15,7 @@ use logmesh_api::forwarding::KEY_PREFIX;
 use logmesh_api::status::Status;
 use logmesh_gossip::Secret;
 use logmesh_ingest::text::{read_file, read_line};
-use logmesh_runtime::config::{AuthMode, parse_duration, show_duration};
+use logmesh_settings::config::{AuthMode, parse_duration, show_duration};
 
 use super::consent::{Consent, say};
 use super::invitation::{self, Channel, Host, HostFlags, JoinToken, MESSAGE_TIMEOUT, Offer, Reply};

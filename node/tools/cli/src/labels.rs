@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use clap::Args;
 use logmesh_analysis::words::foreign_label;
-use logmesh_runtime::config::nearest;
+use logmesh_settings::config::nearest;
 use serde::Deserialize;
 
 use super::client::{Client, Target};

@@ -6,7 +6,7 @@ use std::io;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use logmesh_runtime::config::{Config, ConfigError};
+use logmesh_settings::config::{Config, ConfigError};
 use rustix::fs::Mode;
 use thiserror::Error;
 

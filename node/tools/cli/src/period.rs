@@ -6,7 +6,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use jiff::tz::TimeZone;
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_runtime::config::{parse_duration, show_duration};
+use logmesh_settings::config::{parse_duration, show_duration};
 
 /// The time range that a command searches.
 #[derive(Clone, Debug, Args)]

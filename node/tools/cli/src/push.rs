@@ -18,7 +18,7 @@ use logmesh_collect::Multiline;
 use logmesh_ingest::table::Header;
 use logmesh_ingest::text::{Encoding, parse_encoding};
 use logmesh_ingest::timestamps::{TimestampFormat, zone_named};
-use logmesh_runtime::config::parse_duration;
+use logmesh_settings::config::parse_duration;
 
 use self::sending::{Sending, Tally, sentence};
 use self::times::now_nanos;

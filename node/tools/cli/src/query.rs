@@ -15,7 +15,7 @@ use clap::{Args, ValueEnum};
 use logmesh_api::hosts::RECENT;
 use logmesh_logql::{Expr, MetricExpr, VectorOp, dynamic_step, parse};
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_runtime::config::{parse_duration, show_duration};
+use logmesh_settings::config::{parse_duration, show_duration};
 
 use self::error::located;
 use self::hints::Asked;

@@ -12,8 +12,8 @@ use logmesh_api::hosts::RESTORED;
 use logmesh_api::transfer::{ALWAYS, Keeping, StateReport, StateRequest, Volume};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_runtime::config::{parse_duration, show_duration};
 use logmesh_runtime::snapshot::Moment;
+use logmesh_settings::config::{parse_duration, show_duration};
 use serde_json::json;
 
 use self::archive::Archiving;

@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches, value_parser};
-use logmesh_runtime::config::{Config, ConfigError, Loaded, LogFormat, Typed, flags, show_size};
+use logmesh_settings::config::{Config, ConfigError, Loaded, LogFormat, Typed, flags, show_size};
 use tracing_subscriber::EnvFilter;
 
 use super::{Exit, Failure, Serve};
@@ -57,7 +57,7 @@ impl Args for Flags {
             .value_name("FILE")
             .value_parser(value_parser!(PathBuf))
             .help("Configuration file with any of the settings [env: LOGMESH_CONFIG]");
-        let flag = |flag: logmesh_runtime::config::Flag| {
+        let flag = |flag: logmesh_settings::config::Flag| {
             let action = if flag.is_list { ArgAction::Append } else { ArgAction::Set };
             let arg = Arg::new(flag.key).long(flag.name).action(action).help(flag.help);
             if flag.value.is_empty() {

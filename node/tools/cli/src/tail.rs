@@ -8,7 +8,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use logmesh_runtime::config::{parse_duration, show_duration};
+use logmesh_settings::config::{parse_duration, show_duration};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tungstenite::Message;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use logmesh_api::tokens::{Grant, NewToken, PATH};
-use logmesh_runtime::config::parse_duration;
+use logmesh_settings::config::parse_duration;
 
 use super::client::{Answer, Client, ClientError, Target};
 use super::output::{printable, stderr, stdout, table};

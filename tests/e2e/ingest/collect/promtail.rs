@@ -45,7 +45,7 @@ fn collect(config: &str, files: &[(impl AsRef<str>, impl AsRef<str>)]) -> Outcom
         root: host.path("").into(),
         ..Settings::default()
     };
-    let compile = logmesh_runtime::stages::compile;
+    let compile = logmesh_settings::stages::compile;
     let facts = logmesh_collect::Host { name: "a".to_owned(), data: Vec::new(), kubernetes: None, compile };
     let sources = logmesh_collect::Sources::new(&settings, &facts).expect("the settings are valid");
     let mut collector = Collector::new(sources, &BTreeMap::new()).expect("the settings are valid");

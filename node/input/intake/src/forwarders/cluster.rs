@@ -5,7 +5,7 @@ use std::sync::Arc;
 use logmesh_access::Denied;
 use logmesh_api::hosts::{ALL_TENANTS, KeyTerms};
 use logmesh_kubernetes::{Api, ApiError, Detail};
-use logmesh_runtime::config::Config;
+use logmesh_settings::config::Config;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;

@@ -10,8 +10,8 @@ use logmesh_api::forwarding::KEY_PREFIX;
 use logmesh_api::hosts::{ID_LABEL, KeyTerms, includes};
 use logmesh_protocol::forwarding::{Resend, Row, Watch};
 use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::config::check_tenant;
 use logmesh_runtime::policies::PolicyTable;
+use logmesh_settings::config::check_tenant;
 use serde::{Deserialize, Serialize};
 
 /// An enrolment key as a policy stores it. Unknown fields are refused, because a later release may use them to restrict it.

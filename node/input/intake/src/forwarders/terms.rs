@@ -7,7 +7,7 @@ use logmesh_ingest::is_label_name;
 use logmesh_logql::parse_timestamp;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::rfc3339;
-use logmesh_runtime::config::{check_node_name, check_tenant};
+use logmesh_settings::config::{check_node_name, check_tenant};
 use serde_json::{Map, Value};
 
 use super::key::OWN_LABELS;

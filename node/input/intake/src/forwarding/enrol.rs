@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use logmesh_api::forwarding::{Answer, ENROL_PATH, Enrolment, KEY_PREFIX, Terms};
-use logmesh_runtime::config::Config;
 use logmesh_runtime::tls::TlsError;
+use logmesh_settings::config::Config;
 use thiserror::Error;
 
 use super::link::{Call, Failed, Link};

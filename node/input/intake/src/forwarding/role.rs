@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use logmesh_collect::POSITION_PREFIX;
 use logmesh_protocol::forwarding::{LOST_KEY, Outbox, SETTINGS_PREFIX};
-use logmesh_runtime::config::Config;
+use logmesh_settings::config::Config;
 use logmesh_store::{Recovered, Store};
 use thiserror::Error;
 use tracing::{info, warn};

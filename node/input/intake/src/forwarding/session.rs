@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use logmesh_api::forwarding::{Answer, Terms};
 use logmesh_api::wording::human_duration;
-use logmesh_runtime::config::{Config, ForwardSettings, check_member_url};
+use logmesh_settings::config::{Config, ForwardSettings, check_member_url};
 use tokio::task::block_in_place;
 use tokio::time::Instant;
 use tracing::{info, warn};

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use logmesh_ingest::BodyError;
 use logmesh_runtime::budget::Exhausted;
-use logmesh_runtime::config::{show_duration, show_size};
 use logmesh_runtime::limits::Exceeded;
 use logmesh_runtime::mesh::Refusal;
+use logmesh_settings::config::{show_duration, show_size};
 use logmesh_store::{Disk, DiskState};
 use thiserror::Error;
 

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use logmesh_ingest::{Accepted, Arrival, BodyError, gelf, syslog};
-use logmesh_runtime::config::Config;
-use logmesh_runtime::config::listen::{Endpoint, Listen, Protocol};
 use logmesh_runtime::metrics::Metrics;
+use logmesh_settings::config::Config;
+use logmesh_settings::config::listen::{Endpoint, Listen, Protocol};
 use parking_lot::Mutex;
 use tracing::warn;
 

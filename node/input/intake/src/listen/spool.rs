@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
-use logmesh_runtime::config::Config;
+use logmesh_settings::config::Config;
 
 /// A queue of parts. Its methods block.
 pub(super) struct Spool {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use logmesh_ingest::gelf::Datagrams;
-use logmesh_runtime::config::listen::Protocol;
+use logmesh_settings::config::listen::Protocol;
 use socket2::SockRef;
 use tokio::net::UdpSocket;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};

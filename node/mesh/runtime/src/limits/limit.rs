@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::{nearest, parse_duration, parse_size, show_duration, show_size};
+use logmesh_settings::config::{nearest, parse_duration, parse_size, show_duration, show_size};
 
 macro_rules! limits {
     ($($variant:ident: $name:literal, $unit:ident, $meaning:literal;)*) => {

@@ -8,8 +8,8 @@ use tracing::warn;
 
 use super::bucket::Rate;
 use super::{Limit, STREAMS_MAX};
-use crate::config::Config;
 use crate::policies::PolicyTable;
+use logmesh_settings::config::Config;
 
 /// The values of all limits for one tenant.
 pub struct Values {

@@ -17,8 +17,8 @@ use tokio_rustls::server::TlsStream;
 use tracing::{info, warn};
 
 use super::{Expiries, Pem, TlsError, provider, trust};
-use crate::config::TlsFiles;
 use crate::jobs::{Jobs, Outcome};
+use logmesh_settings::config::TlsFiles;
 
 /// Performs the handshakes of a listener.
 #[derive(Clone)]

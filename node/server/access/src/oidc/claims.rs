@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::config::OidcSettings;
+use logmesh_settings::config::OidcSettings;
 use serde_json::{Map, Value};
 
 /// The claims of a token that is meant for this node.

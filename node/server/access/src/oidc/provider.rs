@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use data_encoding::BASE64;
-use logmesh_runtime::config::OidcSettings;
 use logmesh_runtime::proxy;
 use logmesh_runtime::tls::Connector;
+use logmesh_settings::config::OidcSettings;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};

@@ -10,9 +10,9 @@ use logmesh_protocol::segment::Class;
 use logmesh_protocol::time::Now;
 use logmesh_query::baselines;
 use logmesh_runtime::announce::{Seen, knows_mesh_settings};
-use logmesh_runtime::config::read_mesh_setting;
 use logmesh_runtime::limits::Values;
 use logmesh_runtime::policies::PolicyError;
+use logmesh_settings::config::read_mesh_setting;
 use thiserror::Error;
 
 use super::subject::{Subject, parse_terms};

@@ -8,9 +8,9 @@ use logmesh_protocol::mesh_settings::MeshSetting;
 use logmesh_protocol::retention::{DEFAULT_NAME, Terms};
 use logmesh_protocol::segment::Class;
 use logmesh_query::baselines::{Baselines, label};
-use logmesh_runtime::config::{parse_duration, parse_size, show_duration, show_mesh_setting, show_size};
 use logmesh_runtime::limits::{self, Limit};
 use logmesh_runtime::policies::retention::assignment_key;
+use logmesh_settings::config::{parse_duration, parse_size, show_duration, show_mesh_setting, show_size};
 use serde::{Deserialize, Serialize};
 
 use crate::services::Services;

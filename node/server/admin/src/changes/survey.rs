@@ -13,9 +13,9 @@ use logmesh_protocol::retention::used_classes;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_query::{Grouping, QueryError, Scope, VolumeCell, VolumeQuery, fitting};
 use logmesh_runtime::clock::{Clock, rfc3339};
-use logmesh_runtime::config::show_duration;
 use logmesh_runtime::facts;
 use logmesh_runtime::recorder::RESERVED_TENANTS;
+use logmesh_settings::config::show_duration;
 use tokio::time::{Instant, timeout_at};
 
 use crate::services::Services;

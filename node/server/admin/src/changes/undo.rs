@@ -6,9 +6,9 @@ use logmesh_intake::rules::{Action, Definition};
 use logmesh_protocol::mesh_settings::MeshSetting;
 use logmesh_query::baselines::{Baselines, label};
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::config::parse_duration;
 use logmesh_runtime::mesh::Join;
 use logmesh_runtime::policies::retention::keeps_less;
+use logmesh_settings::config::parse_duration;
 use tokio::time::{Instant, sleep};
 
 use super::change::{Change, ChangeError, class_named};

@@ -16,9 +16,9 @@ use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::TimeRange;
 use logmesh_query::{QueryError, Scope};
-use logmesh_runtime::config::check_tenant;
 use logmesh_runtime::policies::slots::Writer;
 use logmesh_runtime::policies::{PolicyError, PolicyTable, kinds};
+use logmesh_settings::config::check_tenant;
 use tokio::task::spawn_blocking;
 
 use super::rehearsal::Rehearsal;

@@ -23,10 +23,10 @@ use logmesh_protocol::time::TimeRange;
 use logmesh_query::saved_fields::SavedFields;
 use logmesh_query::{Masks, Scope, WordSearch};
 use logmesh_runtime::clock::{Clock, rfc3339};
-use logmesh_runtime::config::parse_duration;
 use logmesh_runtime::policies::retention::assignment_key;
 use logmesh_runtime::policies::slots::{Writer, id_of};
 use logmesh_runtime::policies::{PolicyTable, kinds};
+use logmesh_settings::config::parse_duration;
 
 use super::copies::{captures, lines_of};
 use crate::changes::{RULES_MAX, SELECTORS_MAX};

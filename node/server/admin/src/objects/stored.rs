@@ -12,11 +12,11 @@ use logmesh_api::views::View;
 use logmesh_intake::rules::Definition;
 use logmesh_protocol::retention::{DEFAULT_NAME, Terms};
 use logmesh_query::saved_fields::SavedFields;
-use logmesh_runtime::config::{show_duration, show_size};
 use logmesh_runtime::limits::Limit;
 use logmesh_runtime::policies::PolicyTable;
 use logmesh_runtime::policies::kinds::Kind as Policy;
 use logmesh_runtime::policies::retention::Retention;
+use logmesh_settings::config::{show_duration, show_size};
 use serde_json::{Value, json};
 
 use crate::dashboards;

@@ -17,9 +17,9 @@ use logmesh_protocol::segment::Class;
 use logmesh_query::Masks;
 use logmesh_runtime::announce::MESH_SETTINGS;
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::config::show_mesh_setting;
 use logmesh_runtime::policies::PolicyError;
 use logmesh_runtime::snapshot::Snapshot;
+use logmesh_settings::config::show_mesh_setting;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 

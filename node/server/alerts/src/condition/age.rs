@@ -7,7 +7,7 @@ use logmesh_api::wording::human_duration;
 use logmesh_logql::{LogExpr, is_absent, label_of, parse_timestamp};
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::QueryError;
-use logmesh_runtime::config::{parse_duration, show_duration};
+use logmesh_settings::config::{parse_duration, show_duration};
 
 use super::counts::{Counted, Reader, Times, observed, pairs};
 use super::options::{MAX_AGE, Options, SAVED, TRAINED};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use logmesh_logql::{FormatValue, LabelFormat, LogExpr, Stage};
 use logmesh_query::{QueryError, combine};
-use logmesh_runtime::config::show_duration;
+use logmesh_settings::config::show_duration;
 
 use super::counts::{Counted, Counts, Key, Reader, Times, observed, pairs};
 use super::options::{BASELINE, LEARN_FOR, Options};

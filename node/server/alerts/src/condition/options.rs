@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use logmesh_runtime::config::{parse_duration, show_duration};
+use logmesh_settings::config::{parse_duration, show_duration};
 
 use crate::alert::Pairs;
 

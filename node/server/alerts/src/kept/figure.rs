@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::config::parse_duration;
+use logmesh_settings::config::parse_duration;
 use serde_json::json;
 
 use crate::condition::Times;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use logmesh_api::alerts::groups::{GroupSpec, RuleSpec};
 use logmesh_logql::{self as logql, Expr, ParseError, QueryParams, RegexAllowance};
 use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::config::parse_duration;
-use logmesh_runtime::yaml::offset_of;
+use logmesh_settings::config::parse_duration;
+use logmesh_settings::yaml::offset_of;
 use logmesh_template::{AlertTemplate, Interrupt, Interrupted};
 
 use super::team::Team;

@@ -7,9 +7,9 @@ use std::fmt;
 
 use logmesh_api::alerts::groups::{GroupSpec, RuleSpec, Source};
 use logmesh_logql::{RegexAllowance, parse_stored_selector};
-use logmesh_runtime::config::nearest;
-pub use logmesh_runtime::yaml::Mistake as RuleError;
-use logmesh_runtime::yaml::{self, Node, Reader, Value};
+use logmesh_settings::config::nearest;
+pub use logmesh_settings::yaml::Mistake as RuleError;
+use logmesh_settings::yaml::{self, Node, Reader, Value};
 use thiserror::Error;
 
 use super::compile::{FLAWS_MAX, Flaw};

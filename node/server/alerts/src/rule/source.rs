@@ -9,7 +9,7 @@ use std::time::Duration;
 use logmesh_analysis::words::{Words, all_streams, field_label, is_meant_as_logql, with_parsers};
 use logmesh_api::alerts::groups::{GroupSpec, RuleSpec, Source};
 use logmesh_logql::{Expr, LabelFilter, LogExpr, RegexAllowance, Stage, label_of, parse_request};
-use logmesh_runtime::config::{parse_duration, show_duration};
+use logmesh_settings::config::{parse_duration, show_duration};
 
 pub use self::translate::Translator;
 use super::compile::{Checked, flaw, in_query};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use logmesh_logql::{QueryParams, parse_request};
 use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::config::AlertSettings;
+use logmesh_settings::config::AlertSettings;
 use tokio::time::{Instant, timeout_at};
 
 use super::evaluation::{Evaluation, Failure, between, concurrently};

@@ -4,7 +4,7 @@ use logmesh_api::alerts::groups::RuleSpec;
 use logmesh_api::alerts::states::{AlertStatus, Alerting, GroupStatus, NEVER, RuleStatus, show_value};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::rfc3339;
-use logmesh_runtime::config::parse_duration;
+use logmesh_settings::config::parse_duration;
 
 use super::Loaded;
 use super::memory::{GroupState, RuleMemory};

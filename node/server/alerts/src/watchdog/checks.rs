@@ -8,7 +8,7 @@ use logmesh_api::manual::Topic;
 use logmesh_api::problems::{self, called, short};
 use logmesh_api::status::{Member, MemberState};
 use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::config::show_duration;
+use logmesh_settings::config::show_duration;
 use serde_json::json;
 
 use super::{RuleName, Trouble, Troubles, interval};

@@ -9,7 +9,7 @@ use clap::{ArgGroup, Args};
 use logmesh_alerts::rule::{Group, source};
 use logmesh_api::alerts::groups::{GROUPS_PATH, GroupSpec, RuleSpec, Source, to_yaml};
 use logmesh_logql::parse_selector;
-use logmesh_runtime::config::{parse_duration, show_duration};
+use logmesh_settings::config::{parse_duration, show_duration};
 
 use super::super::output::{printable, stdout, warn};
 use super::super::query::ANSWER_TIMEOUT;

@@ -10,7 +10,7 @@ use jiff::tz::TimeZone;
 use logmesh_alerts::rule::file::{Namespaced, read_rule_file, read_saved_rules};
 use logmesh_api::alerts::groups::{AS_WRITTEN, GROUPS_PATH, GroupSpec};
 use logmesh_api::alerts::preview::{PREVIEW_PATH, Period, Preview, RulePreview};
-use logmesh_runtime::config::{parse_duration, show_duration};
+use logmesh_settings::config::{parse_duration, show_duration};
 
 use super::super::node_names::warn_with_names;
 use super::super::output::{human_count, human_duration, printable, stdout, table, warn};

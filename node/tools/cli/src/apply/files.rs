@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use logmesh_alerts::rule::check_name;
 use logmesh_alerts::rule::file::{Namespaced, RuleErrors, read_rule_file};
 use logmesh_api::objects::{Key, Kind, OBJECTS_BYTES_MAX, OBJECTS_MAX, Object};
-use logmesh_runtime::config::check_tenant;
-use logmesh_runtime::yaml::{self, Mistake, Node, Reader, Value};
+use logmesh_settings::config::check_tenant;
+use logmesh_settings::yaml::{self, Mistake, Node, Reader, Value};
 
 use super::items::{Item, SECTIONS, check_fields};
 use super::refuse;

@@ -10,10 +10,10 @@ use logmesh_api::objects::{CONCEALED, Content, Key, Kind, Object};
 use logmesh_api::views::read_name;
 use logmesh_ingest::text::read_all;
 use logmesh_logql::{parse_selector, parse_stored_selector};
-use logmesh_runtime::config::{check_tenant, nearest, parse_duration, parse_size, show_duration, show_size};
 use logmesh_runtime::limits::Limit;
 use logmesh_runtime::recorder::RESERVED_TENANTS;
-use logmesh_runtime::yaml::{Mistake, Node, Value};
+use logmesh_settings::config::{check_tenant, nearest, parse_duration, parse_size, show_duration, show_size};
+use logmesh_settings::yaml::{Mistake, Node, Value};
 use serde_json::{Value as Json, json};
 
 use super::files::Reading;

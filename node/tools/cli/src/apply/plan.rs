@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use logmesh_api::objects::{Comparison, Deviation, Key, Kind, Object};
 use logmesh_protocol::retention::{self, DEFAULT_NAME};
-use logmesh_runtime::config::{parse_duration, parse_size};
 use logmesh_runtime::limits::Limit;
 use logmesh_runtime::policies::retention::deleting_budget;
+use logmesh_settings::config::{parse_duration, parse_size};
 
 use super::export::show;
 use super::files::Wanted;

@@ -9,7 +9,7 @@ use logmesh_api::objects::{
 use logmesh_api::retention::{ASSIGNMENTS_PATH, CLASSES_PATH};
 use logmesh_api::{limits, rules, settings};
 use logmesh_protocol::retention::DEFAULT_NAME;
-use logmesh_runtime::config::parse_duration;
+use logmesh_settings::config::parse_duration;
 use serde_json::json;
 use ureq::http::StatusCode;
 

@@ -11,8 +11,8 @@ use logmesh_bucket::BucketError;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::rfc3339;
-use logmesh_runtime::config::parse_duration;
 use logmesh_runtime::snapshot::Snapshot;
+use logmesh_settings::config::parse_duration;
 use logmesh_store::object::Name;
 use serde::de::DeserializeOwned;
 

@@ -2,7 +2,7 @@
 
 use logmesh_api::alerts::groups::quoted;
 use logmesh_api::dashboards::{DASHBOARD_BYTES_MAX, Dashboard};
-use logmesh_runtime::yaml::{self, Mistake, Node, Reader, Value};
+use logmesh_settings::yaml::{self, Mistake, Node, Reader, Value};
 use serde_json::Value as Json;
 
 /// Returns the checked dashboards of a file, or its first mistake.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use logmesh_runtime::config::parse_size;
+use logmesh_settings::config::parse_size;
 
 use super::batches::{Batch, BatchLimit};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use logmesh_api::hosts::{DISCARD_PATH, Host, RESEND_PATH, Resending};
-use logmesh_runtime::config::parse_duration;
+use logmesh_settings::config::parse_duration;
 
 use super::ANSWER_TIMEOUT;
 use crate::client::Target;

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use clap::Args;
 use logmesh_logql::{Expr, LogExpr, Stage};
-use logmesh_runtime::config::parse_duration;
+use logmesh_settings::config::parse_duration;
 
 use self::checks::Mesh;
 use self::connection::{Connection, LokiFlags};

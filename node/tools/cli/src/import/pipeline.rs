@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use logmesh_collect::{Format, JobSettings, MatchAction, MatchStage, SourceKind, Stage, TemplateStage};
-use logmesh_runtime::stages::Selection;
+use logmesh_settings::stages::Selection;
 use logmesh_template::regexes::translate_regex;
 use yaml_rust2::Yaml;
 

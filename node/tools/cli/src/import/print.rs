@@ -1,7 +1,7 @@
 //! Writes the translated settings as TOML.
 
 use logmesh_collect::Settings;
-use logmesh_runtime::config::job_table;
+use logmesh_settings::config::job_table;
 use toml::Value;
 
 use super::super::output::printable;

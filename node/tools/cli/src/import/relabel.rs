@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use logmesh_collect::{RelabelAction, RelabelStage, SourceKind, Stage, TemplateStage};
-use logmesh_runtime::stages::{METADATA_PREFIX, check};
+use logmesh_settings::stages::{METADATA_PREFIX, check};
 use yaml_rust2::Yaml;
 
 use super::notes::Notes;

@@ -1,7 +1,7 @@
 //! Reads one stage of Promtail into the stage of the same name.
 
 use logmesh_collect::Stage;
-use logmesh_runtime::stages::check;
+use logmesh_settings::stages::check;
 use serde_json::{Map, Value, json};
 use yaml_rust2::Yaml;
 

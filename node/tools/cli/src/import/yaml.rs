@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use logmesh_runtime::yaml::{Node, Reader, Value, decode, explain};
+use logmesh_settings::yaml::{Node, Reader, Value, decode, explain};
 use yaml_rust2::Yaml;
 
 /// Returns the documents of a file. Every scalar is a string or null.

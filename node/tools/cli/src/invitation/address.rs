@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::str::FromStr;
 
-use logmesh_runtime::config::Own;
+use logmesh_settings::config::Own;
 use tokio::net::TcpListener;
 use ureq::http::Uri;
 

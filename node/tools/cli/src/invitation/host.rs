@@ -13,7 +13,7 @@ use logmesh_access::TOKEN_FILE;
 use logmesh_api::status::{self, MemberState, Status};
 use logmesh_api::tokens::{Identity, WHOAMI_PATH};
 use logmesh_gossip::Secret;
-use logmesh_runtime::config::{Config, Loaded, Typed, edit};
+use logmesh_settings::config::{Config, Loaded, Typed, edit};
 use serde::de::DeserializeOwned;
 
 use super::files;

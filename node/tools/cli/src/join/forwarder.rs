@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use logmesh_api::hosts::{KEYS_PATH, ListedKey};
 use logmesh_api::status::{NodeState, Status};
-use logmesh_runtime::config::{Config, check_member_url};
+use logmesh_settings::config::{Config, check_member_url};
 
 use super::Join;
 use crate::consent::say;

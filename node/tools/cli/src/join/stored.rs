@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use logmesh_api::changes::{EXAMINE_HEADER, Effect};
 use logmesh_api::rules::{ListedRule, PATH};
 use logmesh_intake::rules::Rule;
-use logmesh_runtime::config::show_duration;
+use logmesh_settings::config::show_duration;
 
 use super::super::consent::{Request, say, show_impact};
 use super::super::invitation::Host;

@@ -6,7 +6,7 @@ use std::io::Write;
 use data_encoding::BASE64;
 use logmesh_gossip::Secret;
 use logmesh_kubernetes::{Api, ApiError, Detail};
-use logmesh_runtime::config::Config;
+use logmesh_settings::config::Config;
 use serde_json::{Map, Value, json};
 
 use super::certificate;

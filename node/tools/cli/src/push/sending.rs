@@ -9,7 +9,7 @@ use indicatif::ProgressBar;
 use logmesh_ingest::Shift;
 use logmesh_ingest::table::Row;
 use logmesh_ingest::timestamps::TimestampReader;
-use logmesh_runtime::config::show_duration;
+use logmesh_settings::config::show_duration;
 
 use super::super::client::{Answer, Client, ClientError};
 use super::super::loki_push::Rejections;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use logmesh_logql::{Expr, MatchOp, Matcher, MetricExpr, Selector, Stage, StreamMatcher, parse};
 use logmesh_protocol::record::Labels;
-use logmesh_runtime::config::{nearest, parse_duration, show_duration};
+use logmesh_settings::config::{nearest, parse_duration, show_duration};
 use logmesh_template::units::Nanoseconds;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};

@@ -10,9 +10,9 @@ use logmesh_protocol::retention::{DEFAULT_NAME, Terms};
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::{Clock, rfc3339};
-use logmesh_runtime::config::{show_duration, show_size};
 use logmesh_runtime::policies::PolicyError;
 use logmesh_runtime::policies::retention::{deleting_budget, keeps_less};
+use logmesh_settings::config::{show_duration, show_size};
 
 use super::super::change::{Change, ChangeError, class_named, class_status, read_setting};
 use super::super::subject::parse_terms;

@@ -9,7 +9,7 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::TimeRange;
 use logmesh_query::{Scope, StreamSet};
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::config::show_duration;
+use logmesh_settings::config::show_duration;
 use tokio::time::timeout;
 
 use crate::services::Services;

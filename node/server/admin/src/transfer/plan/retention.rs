@@ -11,8 +11,8 @@ use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::retention::{DEFAULT_NAME, Definition, Definitions, Terms};
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::config::{MeshWide, show_mesh_setting, show_size};
 use logmesh_runtime::snapshot::Snapshot;
+use logmesh_settings::config::{MeshWide, show_mesh_setting, show_size};
 
 use super::{Inputs, Plan};
 use crate::changes::show_terms;

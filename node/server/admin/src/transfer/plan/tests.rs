@@ -7,7 +7,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::retention::Definitions;
 use logmesh_protocol::segment::Class;
 use logmesh_protocol::time::TimeRange;
-use logmesh_runtime::config::MeshWide;
+use logmesh_settings::config::MeshWide;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Finds the resources in the output of kubectl and Helm, and the rule files in ConfigMaps.
 
-use logmesh_runtime::yaml::{Node, Value};
+use logmesh_settings::yaml::{Node, Value};
 use serde::de::IgnoredAny;
 
 /// Makes the output of a tool valid YAML. All that remains stays in its line.

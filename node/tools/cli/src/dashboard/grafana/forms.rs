@@ -1,6 +1,6 @@
 //! Finds Grafana's dashboards in a file, and gives them the classic form, with a list of panels.
 
-use logmesh_runtime::yaml::{self, Node};
+use logmesh_settings::yaml::{self, Node};
 use serde_json::{Value, json};
 
 use super::{list, text};

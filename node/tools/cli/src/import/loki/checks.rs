@@ -7,7 +7,7 @@ use logmesh_api::limits::{self, Limits};
 use logmesh_api::retention::{CLASSES_PATH, Retention, RetentionClass};
 use logmesh_api::rules::{self, ListedRule};
 use logmesh_logql::{LogExpr, MatchOp, parse_selector};
-use logmesh_runtime::config::{parse_duration, parse_size, show_duration};
+use logmesh_settings::config::{parse_duration, parse_size, show_duration};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 

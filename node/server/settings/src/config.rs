@@ -46,9 +46,9 @@ pub use mesh::{read_mesh_setting, show_mesh_setting};
 pub use nearest::nearest;
 pub use oidc::OidcSettings;
 pub use reference::reference;
-pub(crate) use reserve::Reserve;
+pub use reserve::Reserve;
 pub use settings::{Flag, flags};
-pub(crate) use tls::TlsFiles;
+pub use tls::TlsFiles;
 pub use unit::show_size;
 pub use unit::{parse_duration, parse_size, show_duration};
 
@@ -176,11 +176,11 @@ pub struct MeshWide {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueryLimits {
     /// Maximum time range.
-    pub(crate) range_max: Duration,
+    pub range_max: Duration,
     /// Maximum number of entries in an answer.
-    pub(crate) entries_max: u32,
+    pub entries_max: u32,
     /// Maximum number of series in an answer.
-    pub(crate) series_max: u32,
+    pub series_max: u32,
     /// Maximum duration.
     pub timeout: Duration,
     /// How long a scanning node can be silent before the query continues without it.
@@ -254,7 +254,7 @@ impl Config {
 
 impl MeshWide {
     /// Returns a digest of the settings as 32 hexadecimal digits.
-    pub(crate) fn digest(&self) -> String {
+    pub fn digest(&self) -> String {
         let canonical = serde_json::to_vec(self).expect("plain fields can be written as JSON");
         blake3::hash(&canonical).to_hex()[..32].to_owned()
     }

@@ -10,9 +10,9 @@ pub struct TlsFiles {
     /// The node's certificate, followed by intermediate ones.
     pub cert: Option<PathBuf>,
     /// The private key of the certificate.
-    pub(crate) key: Option<PathBuf>,
+    pub key: Option<PathBuf>,
     /// The authorities of client certificates. Without them, clients need no certificate.
-    pub(crate) client_ca: Option<PathBuf>,
+    pub client_ca: Option<PathBuf>,
 }
 
 impl TlsFiles {

@@ -8,7 +8,9 @@ use super::unit::{parse_size, show_size};
 /// The free space that a node leaves on its disk: the larger of `bytes` and `percent` of the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reserve {
+    /// The fixed size.
     pub bytes: u64,
+    /// The share of the disk.
     pub percent: u8,
 }
 
