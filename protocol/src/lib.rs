@@ -14,6 +14,7 @@ pub mod deletion;
 pub mod duty;
 pub mod envelope;
 pub mod forwarding;
+pub mod level;
 pub mod member;
 pub mod mesh_settings;
 pub mod message;

@@ -13,6 +13,7 @@ use super::sure_time::SureTime;
 use crate::archive::Hour;
 use crate::config::{Config, REPAIR_UNLIMITED};
 use crate::id::{Boot, JournalId, NodeId};
+use crate::level::Level;
 use crate::message::{Message, Salt};
 use crate::segment::{Class, SegmentId, Window};
 use crate::time::{Instant, Now, Timestamp};
@@ -53,6 +54,8 @@ pub(super) struct Context {
     pub(super) id: NodeId,
     pub(super) boot: Boot,
     pub(super) config: Config,
+    /// The level of the mesh, as far as it is on this node's disk.
+    pub(super) level: Level,
     pub(super) now: Now,
     pub(super) sure: SureTime,
     pub(super) classes: Classes,
@@ -70,7 +73,7 @@ impl Context {
         let mut timers = [None; TIMERS.len()];
         timers[Timer::Tick as usize] = Some(Instant::default());
         let (now, sure, classes, outputs) = Default::default();
-        Self { id, boot, config, now, sure, classes, crowded_at: None, rng, outputs, timers }
+        Self { id, boot, config, level: Level::PREVIOUS, now, sure, classes, crowded_at: None, rng, outputs, timers }
     }
 
     /// Returns the id of the journal that this node has been writing since its start.

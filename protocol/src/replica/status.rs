@@ -13,6 +13,7 @@ use super::segments::Segment;
 use crate::deletion::DeletionTable;
 use crate::duty;
 use crate::id::{Boot, NodeId};
+use crate::level::Level;
 use crate::member::{MemberRow, MemberState, MemberTable};
 use crate::merkle::Digest;
 use crate::policy::PolicyTable;
@@ -124,6 +125,11 @@ impl Replica {
     /// Returns this node's id.
     pub fn id(&self) -> NodeId {
         self.context.id
+    }
+
+    /// Returns the level of the mesh.
+    pub fn level(&self) -> Level {
+        self.context.level
     }
 
     /// Returns the message version to use with a peer: the highest one that both nodes speak. If there is none, this

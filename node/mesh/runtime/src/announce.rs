@@ -9,6 +9,7 @@ use std::sync::Arc;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use logmesh_gossip::{Gossip, Snapshot};
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::level::Level;
 use logmesh_protocol::member::MEMBERS_MAX;
 use logmesh_protocol::mesh_settings::{Difference, MeshSettings};
 use logmesh_protocol::replica::{Announcement, DiskState, Fill, Peer, View};
@@ -150,6 +151,11 @@ impl Seen {
         let mut all = self.names.iter().chain(self.own.iter().map(|(own, name)| (own, name)));
         let is_shared = all.any(|(other, theirs)| *other != node && theirs == name);
         if is_shared { format!("{name} ({})", node.short()) } else { name.clone() }
+    }
+
+    /// Returns the level of messages to a peer; none if the peer is refused or unknown.
+    pub fn level_with(&self, peer: NodeId) -> Option<Level> {
+        self.version_with(peer).filter(|version| *version == Level::PREVIOUS.number()).map(|_| Level::PREVIOUS)
     }
 
     /// Returns the message version to use with a peer; none if the peer is refused or unknown.

@@ -7,6 +7,7 @@ mod push;
 use std::sync::{Arc, OnceLock};
 
 use logmesh_protocol::archive::Step;
+use logmesh_protocol::level::Level;
 use logmesh_protocol::replica::{Input, Replica};
 use logmesh_protocol::time::Now;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -50,6 +51,7 @@ pub struct Mesh {
     pub ledgers: Ledgers,
     /// The work on the archive that the state machine waits for.
     pub archive_step: watch::Sender<Option<Step>>,
+    level: watch::Sender<Level>,
     relay: Arc<OnceLock<Relay>>,
 }
 
@@ -58,7 +60,22 @@ impl Mesh {
     pub fn new() -> (Self, mpsc::Receiver<Command>) {
         let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
         let (ledgers, archive_step, relay) = Default::default();
-        (Self { commands, ledgers, archive_step, relay }, receiver)
+        (Self { commands, ledgers, archive_step, level: watch::Sender::new(Level::PREVIOUS), relay }, receiver)
+    }
+
+    /// Returns the level of the mesh.
+    pub fn level(&self) -> Level {
+        *self.level.borrow()
+    }
+
+    /// Returns a channel with the level.
+    pub fn watch_level(&self) -> watch::Receiver<Level> {
+        self.level.subscribe()
+    }
+
+    /// Shows the state machine's level to readers.
+    pub fn publish_level(&self, level: Level) {
+        self.level.send_replace(level);
     }
 
     /// Sets the [`Relay`]. Later calls have no effect.

@@ -1,0 +1,26 @@
+//! The features of the present level. The next release deletes them, with the code that runs while they are off.
+
+use thiserror::Error;
+
+/// Something that the previous release cannot read, in a message or on a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// The options of a query are fields of its requests.
+    TypedOptions,
+}
+
+impl Feature {
+    fn name(self) -> &'static str {
+        match self {
+            Self::TypedOptions => "this option of queries",
+        }
+    }
+}
+
+/// The level of the mesh is too low for a feature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error(
+    "{} is off until the level of the mesh rises, one hour after all members run 0.4.0 or later; see `logmesh status`",
+    .0.name()
+)]
+pub struct FeatureOff(pub Feature);
