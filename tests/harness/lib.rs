@@ -12,7 +12,6 @@ pub mod installed;
 mod mesh;
 mod netns;
 mod node;
-pub mod process;
 mod prometheus;
 mod push;
 mod query;

@@ -27,8 +27,6 @@ pub struct NodePlan {
     pub namespace: Option<String>,
     /// The limit of open files. `None` keeps the limit of the test process.
     pub open_files: Option<u32>,
-    /// The only core on which the node runs.
-    pub core: Option<usize>,
     /// The binary. `None` means the one under test.
     pub binary: Option<PathBuf>,
     /// The certificate for HTTPS.
@@ -56,7 +54,6 @@ impl NodePlan {
             arguments: Vec::new(),
             namespace: None,
             open_files: None,
-            core: None,
             binary: None,
             tls: None,
         }
@@ -83,23 +80,18 @@ impl NodePlan {
     fn command(&self) -> Command {
         let binary = self.binary.clone().unwrap_or_else(binary);
         // These programs replace themselves with the node, so the process id is that of the node.
-        let mut command = match (&self.namespace, self.open_files, self.core) {
-            (Some(namespace), ..) => {
+        let mut command = match (&self.namespace, self.open_files) {
+            (Some(namespace), _) => {
                 let mut command = Command::new("ip");
                 command.args(["netns", "exec", namespace]).arg(binary);
                 command
             }
-            (None, Some(files), _) => {
+            (None, Some(files)) => {
                 let mut command = Command::new("prlimit");
                 command.arg(format!("--nofile={files}:{files}")).arg(binary);
                 command
             }
-            (None, None, Some(core)) => {
-                let mut command = Command::new("taskset");
-                command.args(["-c", &core.to_string()]).arg(binary);
-                command
-            }
-            (None, None, None) => Command::new(binary),
+            (None, None) => Command::new(binary),
         };
         command.arg("run").arg("--data").arg(&self.data).args(["--name", &self.name]);
         command.args(["--http", &self.http.to_string(), "--mesh", &self.mesh.to_string()]);

@@ -2,14 +2,9 @@
 
 ## Measure (GB=0.1: fewer logs; BINARY=FILE: measure this binary instead of a release build)
 
-# The size of each kind of log in GB, and the number of nodes.
+# The size of each kind of log in GB.
 GB := 1
 BYTES := $$(awk 'BEGIN { printf "%.0f", $(GB) * 1e9 }')
-NODES := 1
-# Selects the measurements. `peers` compares one node with other systems, and `peers flat otlp` does so for these kinds of
-# logs; see node/benches/peers/main.py, which also gets ARGS. For all other values, see node/benches/node.rs.
-BENCH := $(if $(filter 1,$(NODES)),peers,summary)
-IS_PEERS := $(filter peers,$(firstword $(BENCH)))
 # The binary of VictoriaLogs. Without it, ClickHouse is the only peer.
 VICTORIALOGS ?=
 # Another binary of Logmesh, which replaces the peers.
@@ -20,7 +15,9 @@ QUESTIONS :=
 
 PEERS := node/benches/peers
 PEERS_PYTHON := $(TARGET)/tmp/peers-python
-BENCH_NEEDS := $(if $(IS_PEERS),$(PEERS_PYTHON)/installed $(BUILD_PACKED),setup)
+# The arguments that all scripts there take.
+SYSTEMS = --logmesh "$(or $(BINARY),$(TARGET)/release/logmesh)" --directory $(TARGET)/tmp \
+	$(if $(VICTORIALOGS),--victorialogs "$(VICTORIALOGS)") $(if $(BASELINE),--baseline "$(BASELINE)")
 
 $(PEERS_PYTHON)/installed: $(PEERS)/requirements.txt
 	@bash deploy/setup.sh bench
@@ -28,15 +25,9 @@ $(PEERS_PYTHON)/installed: $(PEERS)/requirements.txt
 	$(PEERS_PYTHON)/bin/pip install --quiet --no-compile --no-deps --disable-pip-version-check --requirement $<
 	cp $< $@
 
-bench: $(BENCH_NEEDS) ## compare speed and disk usage with ClickHouse (VICTORIALOGS=FILE: and with it; LOGS=DIR QUESTIONS=FILE)
-ifdef IS_PEERS
-	@$(PEERS_PYTHON)/bin/python -B $(PEERS)/main.py --logmesh "$(or $(BINARY),$(TARGET)/release/logmesh)" --gb $(GB) \
-		$(if $(VICTORIALOGS),--victorialogs "$(VICTORIALOGS)") --directory $(TARGET)/tmp \
-		$(if $(BASELINE),--baseline "$(BASELINE)") $(addprefix --logs ,$(LOGS)) $(if $(QUESTIONS),--questions "$(QUESTIONS)") $(ARGS) $(wordlist 2,99,$(BENCH))
-else
-	$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY))) LOGMESH_BENCH_BYTES=$(BYTES) LOGMESH_BENCH_NODES=$(NODES) \
-		cargo bench --workspace --bench node -- '$(BENCH)'
-endif
+bench: $(PEERS_PYTHON)/installed $(BUILD_PACKED) ## compare speed and disk usage with ClickHouse (VICTORIALOGS=FILE: and with it; LOGS=DIR QUESTIONS=FILE)
+	@$(PEERS_PYTHON)/bin/python -B $(PEERS)/main.py $(SYSTEMS) --gb $(GB) \
+		$(addprefix --logs ,$(LOGS)) $(if $(QUESTIONS),--questions "$(QUESTIONS)") $(ARGS)
 
 bench-archive: setup-tests ## requests and memory of the archive at 10 MB/s (ARCHIVE_MB=4000)
 	$(E2E) archive::writing::bench:: -- --ignored --nocapture
@@ -49,8 +40,7 @@ bench-backup: setup-tests ## a backup and a restore, against copying the same by
 
 bench-cluster: $(BUILD_PACKED) ## questions about 3,000 pods, busy and for a month (VICTORIALOGS=FILE, BASELINE=FILE, ARGS=--help)
 	@mkdir -p $(TARGET)/tmp
-	@python3 -B $(PEERS)/pods.py --logmesh "$(or $(BINARY),$(TARGET)/release/logmesh)" --directory $(TARGET)/tmp \
-		$(if $(VICTORIALOGS),--victorialogs "$(VICTORIALOGS)") $(if $(BASELINE),--baseline "$(BASELINE)") $(ARGS)
+	@python3 -B $(PEERS)/pods.py $(SYSTEMS) $(ARGS)
 
 bench-entry: setup-tests ## disk and searches in a mesh of six nodes, one of which receives all logs
 	$(E2E) balance:: -- --ignored --nocapture
@@ -74,10 +64,9 @@ bench-fleet: setup-tests ## idle cost, failure detection and queries with 10 and
 bench-forwarders: setup-tests ## three members with 10,000 forwarders, and the costs of one forwarder
 	$(E2E) -- --ignored --nocapture hosts::bench:: hosts::costs::
 
-# BASELINE is the binary of another build or release to compare with. node/benches/incident.rs lists the PARTS.
-bench-incident: setup ## small pushes, the newest records, bursts, a slow host and refreshes (PARTS=, BASELINE=, VICTORIALOGS=)
-	LOGMESH_BENCH_BASELINE=$(abspath $(BASELINE)) LOGMESH_BENCH_VICTORIALOGS=$(abspath $(VICTORIALOGS)) \
-		$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY)) cargo test,cargo bench) --workspace --bench incident -- $(PARTS)
+bench-incident: $(BUILD_PACKED) ## small pushes, the newest records, bursts, a slow host and refreshes (BASELINE=, VICTORIALOGS=, ARGS=--help)
+	@mkdir -p $(TARGET)/tmp
+	@python3 -B $(PEERS)/incident.py $(SYSTEMS) $(ARGS)
 
 bench-page: setup-tests ## the page with ten million lines
 	$(E2E) page:: -- --ignored --nocapture

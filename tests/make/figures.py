@@ -21,7 +21,7 @@ machine. [Performance](performance.md) explains the methods and the results.
 # The title of each section, and the arguments of make.
 SECTIONS = {
     "Kinds of logs": "bench GB=0.8",
-    "An incident": "bench-incident LOGMESH_BENCH_RUNS=1",
+    "An incident": "bench-incident ARGS=--runs=1",
     "An overloaded node": "soak-neighbours",
     "A month of data": "soak-aged",
     "Large meshes": "bench-fleet",

@@ -71,9 +71,13 @@ class System(ABC):
 class Server(System):
     """A system with an HTTP API on a port of this host."""
 
+    # The route for pushes in Loki's JSON.
+    loki_route = "/loki/api/v1/push"
+
     def __init__(self, command: list[str], port: int, data: Path, settings: dict[str, str]) -> None:
         self.port, self.data = port, data
         self.push_url = f"http://127.0.0.1:{port}"
+        self.query_headers = {"Cache-Control": "no-cache"}
         self.local = threading.local()
         environment = {name: value for name, value in os.environ.items() if not name.startswith("LOGMESH_")}
         self.process = subprocess.Popen(command, env=environment | settings, stdout=subprocess.DEVNULL)
@@ -96,7 +100,7 @@ class Server(System):
             self.local.connection = HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_SECONDS)
         connection: HTTPConnection = self.local.connection
         try:
-            headers = {"Content-Type": "application/x-protobuf"} if body else {"Cache-Control": "no-cache"}
+            headers = {"Content-Type": "application/x-protobuf"} if body else self.query_headers
             connection.request("POST" if body else "GET", path, body, headers)
             response = connection.getresponse()
             return response, response.read()

@@ -15,6 +15,7 @@ from system import Server, free_port, wait_until
 
 class VictoriaLogs(Server):
     name = "VictoriaLogs"
+    loki_route = "/insert/loki/api/v1/push?_msg_field=msg"
 
     def __init__(self, binary: Path, data: Path) -> None:
         port = free_port()

@@ -4,7 +4,6 @@
 mod clock;
 mod kinds;
 mod random;
-mod reference;
 mod request;
 mod stream;
 mod template;
@@ -14,7 +13,6 @@ use clock::Clock;
 use random::Random;
 
 pub use kinds::otlp::{Value, fields as otlp_fields};
-pub use reference::{ReferenceKind, ReferenceLines};
 pub use stream::Stream;
 
 /// The format of the generated logs.

@@ -197,21 +197,6 @@ fn parse(line: &str) -> Json {
     serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"))
 }
 
-#[test]
-fn reference_lines_never_change() {
-    for (kind, expected) in [(ReferenceKind::Text, 0x90ba_ade7_c610_d289), (ReferenceKind::Json, 0x9fe6_b73f_48f6_0fbe)]
-    {
-        let mut lines = String::new();
-        for seed in 0..3 {
-            let mut generator = ReferenceLines::new(kind, seed);
-            (0..1_000).for_each(|at| lines += &generator.next_line(1_766_000_000_000_000_000 + at * 1_001_000));
-        }
-        // FNV-1a, 64 bits.
-        let add = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        assert_eq!(lines.bytes().fold(0xcbf2_9ce4_8422_2325, add), expected, "{kind:?}");
-    }
-}
-
 /// 2026-01-02 03:04:05 UTC.
 const START: i64 = 1_767_323_045_000_000_000;
 const HOUR_NANOS: i64 = 3_600_000_000_000;

@@ -3,7 +3,6 @@
 use std::process::Command;
 use std::time::Duration;
 
-use crate::harness::process::Process;
 use crate::harness::{Mesh, Weight, run_logmesh, size_from_env};
 
 #[test]
@@ -51,7 +50,7 @@ fn compare(name: &str, meshes: &[Mesh; 2], work: impl Fn(&Mesh)) -> f64 {
 
 /// Waits until both nodes have finished their background work. Returns their CPU times in seconds.
 fn settled_cpu(meshes: &[Mesh; 2]) -> [f64; 2] {
-    let cpu = || meshes.each_ref().map(|mesh| Process::of(mesh.nodes[0].pid()).cpu_seconds);
+    let cpu = || meshes.each_ref().map(|mesh| mesh.nodes[0].cpu_seconds());
     loop {
         let before = cpu();
         std::thread::sleep(QUIET);
