@@ -167,9 +167,9 @@ pub struct MeshWide {
     /// How long a segment is kept after the end of its window.
     pub retention: Duration,
     /// How long a holder must be away before a stand-in stores new batches in its place.
-    pub(crate) standin_after: Duration,
+    pub standin_after: Duration,
     /// How long a member must be away before the others can consider it departed.
-    pub(crate) depart_after: Duration,
+    pub depart_after: Duration,
 }
 
 /// Limits of queries.
