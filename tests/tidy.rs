@@ -122,10 +122,10 @@ fn background_jobs_are_supervised() {
     }
 }
 
-/// `node/tools/cli/src/output.rs` keeps control characters from terminals.
+/// `node/tools/client/src/output.rs` keeps control characters from terminals.
 #[test]
 fn commands_print_only_through_their_streams() {
-    for file in sources(&root().join("node/tools/cli")).iter().filter(|file| !file.ends_with("output.rs")) {
+    for file in sources(&root().join("node/tools")).iter().filter(|file| !file.ends_with("output.rs")) {
         let text = read_path(file).replace("().is_terminal()", "");
         let direct = ["io::stdout()", "io::stderr()"].into_iter().find(|call| text.contains(call));
         assert_eq!(direct, None, "{}: use output::stdout or output::stderr", file.display());
@@ -371,6 +371,12 @@ const CRATES: Uses = &[
             "query", "runtime", "settings", "store",
         ],
     ),
+    ("node/tools/client", &["api", "bucket", "ingest", "protocol", "runtime", "settings"]),
+    ("node/tools/backup", &["api", "bucket", "client", "protocol", "query", "runtime", "store"]),
+    (
+        "node/tools/import",
+        &["analysis", "api", "client", "collect", "ingest", "logql", "runtime", "settings", "template"],
+    ),
     (
         "node/tools/cli",
         &[
@@ -378,12 +384,15 @@ const CRATES: Uses = &[
             "alerts",
             "analysis",
             "api",
+            "backup",
             "bucket",
+            "client",
             "collect",
             "experiment",
             "export",
             "generate",
             "gossip",
+            "import",
             "ingest",
             "intake",
             "kubernetes",
@@ -393,7 +402,6 @@ const CRATES: Uses = &[
             "query",
             "runtime",
             "settings",
-            "store",
             "template",
         ],
     ),

@@ -143,7 +143,7 @@ def is_object(line: str) -> bool:
 
 
 def push_request(batch: dict[str, list[tuple[int, str]]]) -> bytes:
-    """Encodes a push in Loki's protobuf. node/tools/cli/src/loki_push.rs lists the fields."""
+    """Encodes a push in Loki's protobuf. node/tools/client/src/loki_push.rs lists the fields."""
     streams = []
     for name, entries in batch.items():
         parts = [field(1, f'{{service_name={json.dumps(name, ensure_ascii=False)}, job="{JOB}"}}'.encode())]

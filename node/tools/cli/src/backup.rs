@@ -1,33 +1,23 @@
 //! `logmesh backup`: copies the records and the shared state of a running mesh into a directory or a bucket.
 
-mod copy;
-mod erase;
-pub(super) mod link;
-pub(super) mod lost;
-mod make;
-pub(super) mod manifest;
-mod prune;
-mod repair;
-pub(super) mod site;
-mod verify;
-pub(super) mod work;
-
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
+use logmesh_backup::link::Link;
+use logmesh_backup::make::{Made, Making};
+use logmesh_backup::prune::{self, Keep, Listing, Removal, Summary};
+use logmesh_backup::show_time;
+use logmesh_backup::site::Site;
+use logmesh_backup::verify::{self, Intact};
+use logmesh_backup::work::Progress;
 use logmesh_bucket::Location;
-use logmesh_protocol::time::Timestamp;
 use logmesh_settings::config::parse_duration;
 use serde_json::json;
 
-use self::link::{Link, LinkFlags};
-use self::make::{Made, Making};
-use self::prune::Keep;
-use self::site::{Contents, Fault, Site};
-use self::work::Progress;
+use super::client::Target;
 use super::consent::{Consent, say};
 use super::location::{BucketFlags, LocationParser};
-use super::output::{counted, human_bytes, human_duration, printable, warn};
+use super::output::{counted, human_bytes, human_count, human_duration, printable, table, warn};
 use super::{Exit, Failure};
 
 /// Makes, checks, lists or removes backups.
@@ -91,23 +81,39 @@ pub(super) struct Source {
     bucket: BucketFlags,
 }
 
+/// The flags that backup and restore share.
+#[derive(Clone, Debug, Args)]
+pub(super) struct LinkFlags {
+    /// Wait this long for a node or a bucket that is away or fails, counted from the last progress
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
+    pub(super) retry_for: Duration,
+    /// Print only warnings and errors
+    #[arg(long, short)]
+    pub(super) quiet: bool,
+    /// Print the result as JSON
+    #[arg(long)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
 impl Backup {
     pub(super) fn run(self) -> Result<Exit, Failure> {
         match self.action {
             None => self.make(),
-            Some(Action::Verify { source, quiet }) => verify::run(&source.checked()?, quiet),
-            Some(Action::List(source)) => prune::list(&source.checked()?),
+            Some(Action::Verify { source, quiet }) => verify(&source.checked()?, quiet),
+            Some(Action::List(source)) => list(&source.checked()?),
             Some(Action::Prune { source, keep, keep_within, unlisted, consent }) => {
                 let (newest, within) = (keep.unwrap_or(1) as usize, keep_within.unwrap_or_default());
-                prune::prune(&source.checked()?, Keep { newest, within, strays: !unlisted }, consent)
+                prune(&source.checked()?, Keep { newest, within, strays: !unlisted }, consent)
             }
         }
     }
 
     fn make(&self) -> Result<Exit, Failure> {
-        let site =
-            &Site::open(self.to.as_ref().expect("clap requires --to"), &self.bucket)?.retrying_for(self.link.retry_for);
-        let (link, progress) = (&Link::open(&self.link)?, &Progress::new(self.link.quiet));
+        let to = self.to.as_ref().expect("clap requires --to");
+        let site = &Site::open(|| self.bucket.open(to))?.retrying_for(self.link.retry_for);
+        let (link, progress) = (&self.link.open()?, &Progress::new(self.link.quiet));
         let made = Making { link, site, progress, is_full: self.full }.run();
         let (objects, bytes, time) = progress.finish();
         let Made { stamp, manifest, archived_hours, lacking_hours } = made.inspect_err(|_| {
@@ -148,7 +154,7 @@ impl Backup {
 
 impl Source {
     pub(super) fn open(&self) -> Result<Site, Failure> {
-        Site::open(&self.from, &self.bucket)
+        Site::open(|| self.bucket.open(&self.from))
     }
 
     fn checked(&self) -> Result<Site, Failure> {
@@ -157,33 +163,52 @@ impl Source {
     }
 }
 
-pub(super) fn no_backup(site: &Site) -> Failure {
-    Failure::NotDone(format!("{} has no backup; give the location that `logmesh backup --to` got", site.location()))
-}
-
-/// Marks broken files for the next backup, and returns the failure that counts them.
-pub(super) fn broken_files(site: &Site, contents: &Contents, faults: &[Fault]) -> Failure {
-    let (cold, broken): (Vec<&Fault>, Vec<&Fault>) = faults.iter().partition(|fault| fault.is_cold);
-    let count = |what: &str, faults: &[&Fault]| {
-        faults
-            .first()
-            .map(|first| format!("files that are {what}: {}; the first is {}", faults.len(), site.show(first)))
-    };
-    let mut sentences = Vec::from_iter(count("damaged, missing or cut short", &broken));
-    if !contents.is_archive && !broken.is_empty() {
-        broken.iter().for_each(|fault| site.mark(&fault.name));
-        sentences.push("The next backup repairs them if the mesh still has their data".to_owned());
+impl LinkFlags {
+    pub(super) fn open(&self) -> Result<Link, Failure> {
+        Link::open(&self.target, self.retry_for)
     }
-    sentences.extend(count("in cold storage, such as Glacier", &cold).map(|found| format!("{found}. {COLD_ADVICE}")));
-    Failure::NotDone(sentences.join(". "))
 }
 
-/// Returns a time in UTC, to the second.
-pub(super) fn show_time(time: Timestamp) -> String {
-    jiff::Timestamp::from_second(time.as_nanos() / 1_000_000_000).unwrap_or_default().to_string()
+fn verify(site: &Site, is_quiet: bool) -> Result<Exit, Failure> {
+    let Intact { backups, objects, bytes } = verify::run(site, is_quiet)?;
+    if !is_quiet {
+        let backups = backups.map_or_else(|| "an archive".to_owned(), |backups| counted(backups, "backup"));
+        say(&format!("intact: {backups} with {}, {}\n", counted(objects as usize, "object"), human_bytes(bytes)));
+    }
+    Ok(Exit::Done)
 }
 
-pub(super) const COLD_ADVICE: &str = "Restore such files in the bucket, and change the lifecycle rule that moves them";
+fn list(site: &Site) -> Result<Exit, Failure> {
+    let Listing { backups, bytes } = prune::list(site)?;
+    let mut rows = vec![["backup", "state", "objects", "size", "records from", "until"].map(str::to_owned).to_vec()];
+    for (stamp, summary) in backups {
+        let Some(Summary { state, objects, bytes, hours }) = summary else {
+            rows.push(vec![stamp.time.to_string(), "unreadable".to_owned()]);
+            continue;
+        };
+        let mut row = vec![stamp.time.to_string(), state.to_owned(), human_count(objects as u64), human_bytes(bytes)];
+        row.extend(hours.into_iter().flat_map(|(first, last)| [first.start(), last.end()]).map(show_time));
+        rows.push(row);
+    }
+    say(&format!("{}The backups share their objects, and take {} together.\n", table(&rows), human_bytes(bytes)));
+    Ok(Exit::Done)
+}
+
+fn prune(site: &Site, keep: Keep, consent: Consent) -> Result<Exit, Failure> {
+    let confirm = |Removal { backups, among, objects, bytes }: Removal<'_>| {
+        let (count, bytes) = (human_count(objects as u64), human_bytes(bytes));
+        say(&format!("{} of {among} backups and {count} objects with {bytes} are no longer needed\n", backups.len()));
+        backups.iter().rev().for_each(|stamp| say(&format!("  {}\n", stamp.time)));
+        Ok((!backups.is_empty() || objects > 0) && consent.is_explicit("Remove them?")?)
+    };
+    if prune::prune(site, keep, confirm)? {
+        say(if site.has_kept_versions() { KEPT_AS_VERSIONS } else { "removed\n" });
+    }
+    Ok(Exit::Done)
+}
+
+const KEPT_AS_VERSIONS: &str = "hidden, but the bucket keeps their bytes as older versions. These stay until a lifecycle rule for \
+    noncurrent versions deletes them, which Object Lock delays\n";
 const EXAMPLES: &str = "\
 Examples:
   logmesh backup --to /mnt/backup/logs           # the first one copies everything, later ones what is new

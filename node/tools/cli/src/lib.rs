@@ -6,17 +6,14 @@ use std::io;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use logmesh_settings::config::{Config, ConfigError};
+use logmesh_client::{Exit, Failure, client, loki_push, output, retry, scope};
+use logmesh_settings::config::Config;
 use rustix::fs::Mode;
-use thiserror::Error;
-
-use client::ClientError;
 
 mod alerts;
 mod apply;
 mod backup;
 mod baseline;
-mod client;
 mod compare;
 mod config;
 mod consent;
@@ -44,11 +41,9 @@ mod labels;
 mod leave;
 mod limits;
 mod location;
-mod loki_push;
 mod manual;
 mod mcp;
 mod node_names;
-mod output;
 mod period;
 mod pieces;
 mod place;
@@ -57,11 +52,9 @@ mod quality;
 mod query;
 mod restore;
 mod retention;
-mod retry;
 mod rules;
 mod run;
 mod samples;
-mod scope;
 mod set;
 mod shortening;
 mod status;
@@ -271,81 +264,6 @@ commands! {
     /// Write the manual pages
     #[command(hide = true)]
     Manual(manual::Manual) with definition(),
-}
-
-/// The exit code of a command. Scripts rely on the numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-enum Exit {
-    /// Success.
-    Done = 0,
-    /// Failure, or partial success.
-    Failed = 1,
-    /// Wrong arguments or settings. clap uses the same number.
-    Usage = 2,
-    /// The node does not answer.
-    Unreachable = 3,
-    /// The answer is incomplete, and the user asked for a complete one; or a backup is incomplete.
-    Incomplete = 4,
-    /// `--check` has found that the canary fails, or that the mesh differs from its files.
-    CheckFailed = 5,
-    /// `--check` has too little data for a verdict, or an incomplete answer.
-    Undecided = 6,
-}
-
-impl From<Exit> for ExitCode {
-    fn from(exit: Exit) -> Self {
-        Self::from(exit as u8)
-    }
-}
-
-/// Why a command failed.
-#[derive(Debug, Error)]
-enum Failure {
-    /// A setting cannot be used.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    /// An argument cannot be used.
-    #[error("{0}")]
-    Usage(String),
-    /// The node did not answer, or refused.
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    /// The node did not start, or failed.
-    #[error(transparent)]
-    Run(Box<dyn Error + Send + Sync>),
-    /// A file or stream could not be read or written.
-    #[error("{what}")]
-    File {
-        /// What failed.
-        what: String,
-        /// The cause.
-        source: io::Error,
-    },
-    /// Another failure.
-    #[error("{0}")]
-    NotDone(String),
-    /// The standard output could not be written.
-    #[error(transparent)]
-    Io(#[from] io::Error),
-}
-
-impl Failure {
-    /// Converts the error of a request whose parameters the user has typed.
-    fn of_arguments(error: ClientError) -> Self {
-        match error {
-            ClientError::Refused { status: 400, why, .. } => Self::Usage(why),
-            other => other.into(),
-        }
-    }
-
-    fn code(&self) -> Exit {
-        match self {
-            Self::Config(_) | Self::Usage(_) => Exit::Usage,
-            Self::Client(error) => error.code(),
-            Self::Run(_) | Self::File { .. } | Self::NotDone(_) | Self::Io(_) => Exit::Failed,
-        }
-    }
 }
 
 const AFTER_HELP: &str = "\

@@ -78,10 +78,4 @@ impl TypedValueParser for LocationParser {
     }
 }
 
-impl From<BucketError> for Failure {
-    fn from(error: BucketError) -> Self {
-        Self::NotDone(error.to_string())
-    }
-}
-
 const HEADING: &str = "S3";

@@ -1,28 +1,23 @@
 //! `logmesh restore`: copies a backup or an archive into a running mesh.
 
-mod archive;
-mod choose;
-mod send;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
 use logmesh_api::hosts::RESTORED;
 use logmesh_api::transfer::{ALWAYS, Keeping, StateReport, StateRequest, Volume};
+use logmesh_backup::link::Link;
+use logmesh_backup::manifest::Entry;
+use logmesh_backup::restore::{Archiving, Choice, Chosen, Intent, Job, Sending};
+use logmesh_backup::work::Progress;
+use logmesh_backup::{broken_files, show_time};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::snapshot::Moment;
 use logmesh_settings::config::{parse_duration, show_duration};
 use serde_json::json;
 
-use self::archive::Archiving;
-use self::choose::{Choice, Chosen};
-use self::send::{Job, Sending};
-use super::backup::link::{Link, LinkFlags};
-use super::backup::manifest::Entry;
-use super::backup::work::Progress;
-use super::backup::{Source, broken_files, show_time};
+use super::backup::{LinkFlags, Source};
 use super::consent::{Consent, say};
 use super::output::{counted, human_bytes, human_duration, printable, warn};
 use super::period::{now, parse_time};
@@ -76,14 +71,14 @@ pub(super) struct Restore {
 impl Restore {
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let (range, site) = (self.range()?, &self.source.open()?.retrying_for(self.link.retry_for));
-        let (link, progress) = (&Link::open(&self.link)?, &Progress::new(self.link.quiet));
+        let (link, progress) = (&self.link.open()?, &Progress::new(self.link.quiet));
         link.insist(|_| Ok(site.check()?))?;
         let contents = &progress.time("list", || site.contents())?;
         let selected = (!self.no_records).then_some(range);
         let mut chosen =
             Choice { site, contents, backup: self.backup, range: selected, rewinds: self.rewind }.read()?;
         chosen.faults.iter().for_each(|fault| warn(&site.show(fault)));
-        let archiving = &Archiving::new(&self, link, (site, contents), &mut chosen)?;
+        let archiving = &Archiving::new(self.intent(), link, (site, contents), &mut chosen)?;
         let has_hours_in_place = archiving.leave_in_place(&mut chosen);
         let request = self.request(&chosen, range);
         let Some(mut report) = progress.time("state", || self.restore_state(link, &chosen, &request, archiving))?
@@ -130,6 +125,10 @@ impl Restore {
         }
         chosen.gaps.iter().for_each(|gap| warn(&format!("the backup is incomplete: {}", printable(gap))));
         Ok(if chosen.gaps.is_empty() { Exit::Done } else { Exit::Incomplete })
+    }
+
+    fn intent(&self) -> Intent {
+        Intent { is_drill: self.drill, has_policies: self.has_policies(), can_agree: self.consent.is_available() }
     }
 
     fn has_policies(&self) -> bool {

@@ -1,30 +1,15 @@
-//! `logmesh import --from-loki`: copies a time range through Loki's query API. It never passes an entry that the mesh has not
-//! stored as it is, unless the user allows that.
-
-mod checks;
-mod connection;
-mod copy;
-mod counts;
-mod crowd;
-mod page;
-mod pages;
-mod reader;
-mod state;
+//! `logmesh import --from-loki`: copies a time range from Loki into the mesh.
 
 use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use logmesh_import::loki::{Connection, DAY, Job, LokiFlags, Plan, SECOND, Span, Tenants};
 use logmesh_logql::{Expr, LogExpr, Stage};
 use logmesh_settings::config::parse_duration;
 
-use self::checks::Mesh;
-use self::connection::{Connection, LokiFlags};
-use self::copy::Copier;
-use self::reader::{Reader, Server, Span, show_time};
-use self::state::{Progress, StateFile};
-use crate::client::{Client, Target};
+use crate::client::Target;
 use crate::output::{human_count, stderr, stdout, warn};
 use crate::period::{now, parse_time};
 use crate::{Exit, Failure};
@@ -77,98 +62,42 @@ pub(super) struct FromLoki {
     loki: LokiFlags,
 }
 
-/// The import of one tenant.
-struct Job {
-    source: Reader,
-    target: Reader,
-    mesh: Mesh,
-    file: StateFile,
-    progress: Progress,
-}
-
 impl FromLoki {
     /// Checks all tenants, and then copies and counts one after the other.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let (query, range) = (self.query.as_deref().map(parse_query).transpose()?, self.range()?);
-        let connection = Connection::new(self.from_loki.as_deref().unwrap_or_default(), &self.loki)?;
-        let node = self.target.client(NODE_TIMEOUT)?;
-        let prepare = |tenants| self.prepare((&connection, &node), tenants, query.as_ref(), range);
-        let mut jobs: Vec<Job> = self.tenants()?.into_iter().map(prepare).collect::<Result<_, _>>()?;
+        let plan = Plan {
+            connection: &Connection::new(self.from_loki.as_deref().unwrap_or_default(), &self.loki)?,
+            node: &self.target.client(NODE_TIMEOUT)?,
+            query: query.as_ref(),
+            range,
+            typed_range: (self.since, self.from, self.to),
+            state_dir: self.state_dir.as_deref(),
+            restart: self.restart,
+            allow_loss: self.allow_loss,
+            page_entries: self.page_entries,
+            retry_for: self.retry_for,
+        };
+        let mut jobs: Vec<Job> = self.tenants()?.into_iter().map(|it| plan.prepare(it)).collect::<Result<_, _>>()?;
         let mut exit = Exit::Done;
         for job in &mut jobs {
             let what = job.describe();
             if self.dry_run {
-                let count = job.source.count(&job.progress.queries, job.progress.range)?;
-                writeln!(stdout(), "Loki has {} entries {what}. Nothing was copied.", human_count(count))?;
-            } else if !self.copy(job, query.as_ref()).inspect_err(|_| warn("the same command continues from here"))? {
+                writeln!(stdout(), "Loki has {} entries {what}. Nothing was copied.", human_count(job.count()?))?;
+            } else if !copy(&plan, job).inspect_err(|_| warn("the same command continues from here"))? {
                 exit = Exit::Failed;
             }
         }
         if !self.dry_run {
-            jobs.iter().for_each(|job| job.file.remove());
+            jobs.iter().for_each(Job::finish);
         }
         Ok(exit)
     }
 
-    /// Finds where the import of a tenant begins or continues, and checks that the mesh keeps the rest.
-    fn prepare(
-        &self,
-        (connection, node): (&Connection, &Client),
-        (from, to): (Option<String>, Option<String>),
-        query: Option<&LogExpr>,
-        range: Span,
-    ) -> Result<Job, Failure> {
-        let address = |url: &str| url.replace("//localhost:", "//127.0.0.1:");
-        if address(connection.base()) == address(node.base()) && from == to {
-            let advice = "name the Logmesh node with --node or LOGMESH_URL";
-            return Err(Failure::Usage(format!("{} is both the source and the target; {advice}", node.base())));
-        }
-        let mesh = Mesh::ask(node, to.as_deref())?;
-        let text = query.map(ToString::to_string);
-        let key = serde_json::json!([connection.base(), from, node.base(), to, text, self.since, self.from, self.to]);
-        let file = StateFile::new(self.state_dir.as_deref(), &key.to_string())?;
-        let reader = |server, tenant| Reader::new(server, tenant, self.page_entries, self.retry_for);
-        let (mut source, target) =
-            (reader(Server::Loki(connection.clone()), from), reader(Server::Node(node.clone()), to));
-        let progress = match if self.restart { None } else { file.load()? } {
-            Some(progress) => progress,
-            None => Progress::new(range, source.queries(text, range)?),
-        };
-        let problems = mesh.problems(&mut source, &progress, query)?;
-        if !problems.is_empty() && !self.allow_loss {
-            let list = problems.join("\n- ");
-            return Err(Failure::NotDone(format!(
-                "the copy would not be exact:\n- {list}\nTo copy anyway, add --allow-loss"
-            )));
-        }
-        problems.iter().for_each(|problem| warn(problem));
-        Ok(Job { source, target, mesh, file, progress })
-    }
-
-    /// Copies what is left, and compares the counts. Returns whether the mesh has all entries.
-    fn copy(&self, job: &mut Job, query: Option<&LogExpr>) -> Result<bool, Failure> {
-        let verb = if job.progress.is_begun() { "Continuing to copy" } else { "Copying" };
-        let _ = writeln!(stderr(), "{verb} the entries {}.", job.describe());
-        let copier =
-            Copier { mesh: &job.mesh, file: &job.file, allows_loss: self.allow_loss, retry_for: self.retry_for };
-        copier.run(job.source.clone(), &mut job.progress)?;
-        let _ = writeln!(stderr(), "Comparing the counts.");
-        let ours = job.target.queries(query.map(ToString::to_string), job.progress.range)?;
-        let mut days = Vec::new();
-        for span in job.progress.range.days() {
-            let (loki, mesh) = (job.source.count(&job.progress.queries, span)?, job.target.count(&ours, span)?);
-            days.push(counts::Day { span, loki, mesh });
-        }
-        let report = counts::report(&job.progress.tally, &days);
-        writeln!(stdout(), "Copied {} entries {}.", human_count(job.progress.tally.stored), job.describe())?;
-        report.lines.iter().try_for_each(|line| writeln!(stdout(), "{line}"))?;
-        Ok(report.is_complete)
-    }
-
     fn range(&self) -> Result<Span, Failure> {
         // Whole seconds give ranges that every version of Loki can count.
-        let now = now().as_nanos() / reader::SECOND * reader::SECOND + reader::SECOND;
-        let end = self.to.map_or(now, |to| to.min(now + reader::DAY));
+        let now = now().as_nanos() / SECOND * SECOND + SECOND;
+        let end = self.to.map_or(now, |to| to.min(now + DAY));
         let since = |since: Duration| end.min(now).saturating_sub(i64::try_from(since.as_nanos()).unwrap_or(i64::MAX));
         let problem = match self.from.or(self.since.map(since)) {
             None => "say which times to copy, for example with --since 30d or --from 2026-11-23",
@@ -195,14 +124,16 @@ impl FromLoki {
     }
 }
 
-type Tenants = (Option<String>, Option<String>);
-
-impl Job {
-    fn describe(&self) -> String {
-        let Span { start, end } = self.progress.range;
-        let tenant = self.source.tenant().map(|name| format!("of the tenant {name} ")).unwrap_or_default();
-        format!("{tenant}from {} to {}", show_time(start), show_time(end))
-    }
+/// Copies what is left, and compares the counts. Returns whether the mesh has all entries.
+fn copy(plan: &Plan<'_>, job: &mut Job) -> Result<bool, Failure> {
+    let verb = if job.is_begun() { "Continuing to copy" } else { "Copying" };
+    let _ = writeln!(stderr(), "{verb} the entries {}.", job.describe());
+    let stored = plan.copy(job)?;
+    let _ = writeln!(stderr(), "Comparing the counts.");
+    let report = plan.compare(job)?;
+    writeln!(stdout(), "Copied {} entries {}.", human_count(stored), job.describe())?;
+    report.lines.iter().try_for_each(|line| writeln!(stdout(), "{line}"))?;
+    Ok(report.is_complete)
 }
 
 /// Parses a query that selects entries and leaves them as they are.
@@ -218,6 +149,6 @@ fn parse_query(text: &str) -> Result<LogExpr, Failure> {
 
 const HEADING: &str = "Copying from Loki";
 /// The year 2002. Earlier times are mistakes, such as seconds in place of nanoseconds.
-const EARLIEST: i64 = 1_009_843_200 * reader::SECOND;
+const EARLIEST: i64 = 1_009_843_200 * SECOND;
 /// Maximum wait for an answer of the node, which is above the default of `query.timeout`.
 const NODE_TIMEOUT: Duration = Duration::from_secs(300);

@@ -1,0 +1,9 @@
+//! The steps of a restore: choose the data, agree on the archive, and send the objects.
+
+mod archive;
+mod choose;
+mod send;
+
+pub use self::archive::{Archiving, Intent};
+pub use self::choose::{Choice, Chosen};
+pub use self::send::{Job, Sending};
