@@ -101,18 +101,15 @@ impl Link {
             &[],
             state.forwarders.join("\n").as_bytes(),
         )?;
-        Ok(answer.status != 404 && self.accepted(answer)?.json::<Resending>(&self.client)?.since.is_some())
+        Ok(self.accepted(answer)?.json::<Resending>(&self.client)?.since.is_some())
     }
 
-    /// Returns how the mesh's archive relates to a backup, or `None` if the release of the node cannot tell.
-    pub(crate) fn archive_offer(&self, id: Option<&str>, members: &[NodeId]) -> Result<Option<ArchiveOffer>, Setback> {
+    /// Returns how the mesh's archive relates to a backup.
+    pub(crate) fn archive_offer(&self, id: Option<&str>, members: &[NodeId]) -> Result<ArchiveOffer, Setback> {
         let members = Vec::from_iter(members.iter().take(MEMBERS_TOLD_MAX).map(ToString::to_string));
         let parameters = members.iter().map(|member| ("member", member.as_str())).chain(id.map(|id| ("id", id)));
         let answer = self.client.get(transfer::ARCHIVE_PATH, &Vec::from_iter(parameters), &[])?;
-        if answer.status == 404 {
-            return Ok(None);
-        }
-        Ok(Some(self.accepted(answer)?.json(&self.client)?))
+        Ok(self.accepted(answer)?.json(&self.client)?)
     }
 
     /// Returns when the mesh knows all hours of its archive.
@@ -132,10 +129,6 @@ impl Link {
     }
 
     fn accepted(&self, answer: Answer) -> Result<Answer, Setback> {
-        if answer.status == 404 {
-            let why = format!("{} knows no backups; upgrade the node, or check the address", self.client.base());
-            return Err(Setback::Lasting(Failure::NotDone(why)));
-        }
         Ok(answer.accepted(&self.client)?)
     }
 

@@ -103,7 +103,7 @@ impl Compare {
             return self.print_drift(&client, &answer);
         }
         let reply: Reply<Report> = answer.json(&client)?;
-        self.check_unit(&reply.data)?;
+        self.check_unit(&reply.data);
         let text = if self.json { String::from_utf8_lossy(&answer.body).into_owned() } else { self.show(&reply.data) };
         writeln!(stdout(), "{}", text.trim_end())?;
         reply.data.unmatched.iter().for_each(|name| warn(&printable(&name.to_string())));
@@ -112,12 +112,8 @@ impl Compare {
     }
 
     fn print_drift(&self, client: &Client, answer: &Answer) -> Result<Exit, Failure> {
-        if answer.json::<Reply<serde_json::Value>>(client)?.data.get("check").is_none() {
-            let why = "this node runs an older release, which lacks --saved, --each, --fields and --check";
-            return Err(Failure::NotDone(why.to_owned()));
-        }
         let Reply::<Drift> { data, warnings } = answer.json(client)?;
-        self.check_unit(&data.report)?;
+        self.check_unit(&data.report);
         let text = if self.json { String::from_utf8_lossy(&answer.body).into_owned() } else { self.show_drift(&data) };
         // A closed pipe must not change the exit code.
         say(&format!("{}\n", text.trim_end()));
@@ -131,14 +127,10 @@ impl Compare {
         })
     }
 
-    /// Fails if the node has ignored the unit, and warns if one is needed.
-    fn check_unit(&self, report: &Report) -> Result<(), Failure> {
-        if self.unit.is_some() && report.range.is_none() {
-            return Err(Failure::NotDone("this node runs an older release, which lacks --unit".to_owned()));
-        }
+    /// Warns if a unit is needed.
+    fn check_unit(&self, report: &Report) {
         let option = if self.saved.is_some() { "--unit of `logmesh baseline save`" } else { "--unit" };
         report.repetition.iter().for_each(|repetition| warn(&printable(&repetition.advice(option))));
-        Ok(())
     }
 
     fn parameters(&self, now: Timestamp) -> Vec<(&'static str, String)> {
@@ -254,7 +246,7 @@ impl Compare {
     }
 }
 
-/// Names the time ranges. A node of an older release sends none.
+/// Names the time ranges.
 fn ranges(Report { range, baseline_range, .. }: &Report) -> Option<String> {
     let show = |Range { start, end }: &Range| human_range(start, end);
     let other = baseline_range.as_ref().filter(|_| baseline_range != range);

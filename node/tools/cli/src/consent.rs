@@ -6,7 +6,6 @@ use std::time::Duration;
 use clap::Args;
 use logmesh_api::changes::{Difference, Effect, Impact, TenantImpact, USER_HEADER, preview_path};
 use logmesh_ingest::text::read_line;
-use ureq::http::StatusCode;
 
 use super::Failure;
 use super::client::{Answer, Client, ClientError};
@@ -33,21 +32,12 @@ pub(super) enum Request<'a> {
 impl Consent {
     /// Shows the effect of a request, and then sends it. Returns `None` after a dry run.
     pub(super) fn submit(self, client: &Client, request: Request<'_>) -> Result<Option<Answer>, Failure> {
-        let question = match request.preview(client, &[]).map_err(Failure::of_arguments)? {
-            Some(effect) => {
-                if effect.harmful || self.dry_run || !effect.notes.is_empty() {
-                    print(&effect);
-                }
-                effect
-                    .harmful
-                    .then(|| format!("Change {} {}?", printable(&effect.difference.subject), crate::scope::nodes()))
-            }
-            None if self.dry_run => return Err(Failure::NotDone(format!("{NO_PREVIEW}; nothing was changed"))),
-            None => {
-                warn(NO_PREVIEW);
-                Some("Make the change on all nodes?".to_owned())
-            }
-        };
+        let effect = request.preview(client, &[]).map_err(Failure::of_arguments)?;
+        if effect.harmful || self.dry_run || !effect.notes.is_empty() {
+            print(&effect);
+        }
+        let subject = printable(&effect.difference.subject);
+        let question = effect.harmful.then(|| format!("Change {subject} {}?", crate::scope::nodes()));
         if !self.is_given(question.as_deref())? {
             return Ok(None);
         }
@@ -83,16 +73,13 @@ impl Consent {
 }
 
 impl Request<'_> {
-    /// Returns the effect of the request, or `None` if the release of the node cannot tell it.
-    pub(super) fn preview(self, client: &Client, headers: &[(&str, &str)]) -> Result<Option<Effect>, ClientError> {
+    /// Returns the effect of the request.
+    pub(super) fn preview(self, client: &Client, headers: &[(&str, &str)]) -> Result<Effect, ClientError> {
         let answer = match self {
             Self::Post(path, parameters) => client.post(&preview_path(path), parameters, headers, b""),
             Self::Delete(path, parameters) => client.delete(&preview_path(path), parameters, headers),
         }?;
-        if answer.status == StatusCode::NOT_FOUND {
-            return Ok(None);
-        }
-        answer.accepted(client)?.json(client).map(Some)
+        answer.accepted(client)?.json(client)
     }
 
     /// Makes the change. Names the user of this host for the history.
@@ -175,7 +162,6 @@ pub(super) fn say(text: &str) {
 
 /// Maximum time to wait for an answer. A node examines logs for up to 20 seconds, and waits for its disk for up to 30.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
-const NO_PREVIEW: &str = "this node runs an older release, which neither shows the effect of a change nor records it";
 
 #[cfg(test)]
 mod tests {

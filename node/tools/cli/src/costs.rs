@@ -7,7 +7,6 @@ use clap::Args;
 use logmesh_api::costs::{self, Amount, Disks, PATH, Share};
 use logmesh_api::wording::shell_word;
 use serde::Deserialize;
-use ureq::http::StatusCode;
 
 use super::client::Target;
 use super::node_names::warn_with_names;
@@ -64,9 +63,6 @@ impl Costs {
         let waiting = Waiting::begin();
         let answer = client.get(PATH, &parameters, tenant.as_slice())?;
         waiting.end();
-        if answer.status == StatusCode::NOT_FOUND {
-            return Err(Failure::NotDone("this node runs an older release, which cannot tell costs".to_owned()));
-        }
         let answer = answer.accepted(&client).map_err(Failure::of_arguments)?;
         let Reply { costs, warnings, missing } = answer.json(&client)?;
         let is_refused = self.strict && !missing.is_empty();

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use logmesh_api::dashboards::{self as api, LIST_PATH, PATH, Save, Saved, UNDO_PATH};
-use ureq::http::StatusCode;
 
 use super::alerts::read_bytes;
 use super::client::{Answer, Client};
@@ -271,10 +270,6 @@ fn connect(place: &Place) -> Result<Remote<'_>, Failure> {
 impl Remote<'_> {
     fn list(&self, removed: bool) -> Result<Vec<Saved>, Failure> {
         let answer = self.client.get(LIST_PATH, &[("removed", &removed.to_string())], &self.headers)?;
-        if answer.status == StatusCode::NOT_FOUND {
-            let sentence = "this node runs an older release, which has no dashboards; name another one with --node";
-            return Err(Failure::NotDone(sentence.to_owned()));
-        }
         self.parse(answer)
     }
 

@@ -19,7 +19,6 @@ use logmesh_ingest::text::{read_all, read_line};
 use logmesh_logql::{Expr, parse};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde::Deserialize;
-use ureq::http::StatusCode;
 
 use super::client::{Answer, Client, ClientError, Target};
 use super::consent::ask;
@@ -170,9 +169,8 @@ impl Delete {
 
     /// Returns the parameters that select the entries. The times are in seconds.
     fn selection<'a>(&self, logql: &'a str, [start, end]: &'a [String; 2]) -> Vec<(&'static str, &'a str)> {
-        // Without `secret`, an older node would copy a text to its audit trail.
-        let last = if self.text.is_some() { ("secret", "true") } else { ("end", end.as_str()) };
-        vec![(self.parameter(), logql), ("start", start.as_str()), last]
+        let end = self.text.is_none().then_some(("end", end.as_str()));
+        [(self.parameter(), logql), ("start", start.as_str())].into_iter().chain(end).collect()
     }
 
     /// Returns the entries that a request would delete. Keeps its query out of the audit trail if the request does.
@@ -298,7 +296,7 @@ impl Node<'_> {
         self.tenant.map(|tenant| ("X-Scope-OrgID", tenant))
     }
 
-    /// Returns the entries that match, with the routes that all releases have. The range includes its end, as in a delete
+    /// Returns the entries that match, with the routes of queries. The range includes its end, as in a delete
     /// request.
     fn preview(&self, logql: &str, range: &TimeRange) -> Result<Preview, Failure> {
         #[derive(Deserialize)]
@@ -364,19 +362,11 @@ impl Node<'_> {
         let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
         let headers =
             Vec::from_iter(self.headers().into_iter().chain([("Content-Type", "application/x-www-form-urlencoded")]));
-        self.supported(self.client.post(path, &[], &headers, form.as_bytes())?)
+        Ok(self.client.post(path, &[], &headers, form.as_bytes())?.accepted(&self.client)?)
     }
 
     fn status(&self) -> Result<ErasureStatus, Failure> {
-        Ok(self.supported(self.client.get(STATUS_PATH, &[], self.headers().as_slice())?)?.json(&self.client)?)
-    }
-
-    fn supported(&self, answer: Answer) -> Result<Answer, Failure> {
-        if answer.status == StatusCode::NOT_FOUND {
-            let older = "this node runs an older release, which only hides entries, and has no secret deletions";
-            return Err(Failure::NotDone(older.to_owned()));
-        }
-        Ok(answer.accepted(&self.client)?)
+        Ok(self.ask(STATUS_PATH, &[])?.json(&self.client)?)
     }
 
     /// Says on which nodes a deletion or its cancellation applies. A token may lack the right to list the members.

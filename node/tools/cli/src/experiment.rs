@@ -54,9 +54,6 @@ impl Experiment {
     /// Prints the variants and the verdict, and warns about lines and units that are left out.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         self.asking.run("/logmesh/v1/experiment", self.parameters()?, self.check, |report: Report| {
-            if self.is_final && !report.is_final {
-                return Err(Failure::NotDone("this node runs an older release, which lacks --final".to_owned()));
-            }
             let (text, verdict) = (show::report(&report), report.verdict);
             Ok(Printed { text, verdict, notes: report.notes.into_iter().map(|note| note.text).collect() })
         })

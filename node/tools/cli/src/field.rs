@@ -76,11 +76,8 @@ fn save<'a>(place: &Place, mut parameters: Vec<(&str, &'a str)>, wanted: Option<
     parameters.extend(wanted.map(|team| ("team", team)));
     let client = place.client(ANSWER_TIMEOUT)?;
     let answer = client.post(PATH, &parameters, &place.headers(), &[])?.accepted(&client);
-    let SavedField { name, selector, expression, team, .. } = answer.map_err(Failure::of_arguments)?.json(&client)?;
+    let SavedField { name, selector, expression, .. } = answer.map_err(Failure::of_arguments)?.json(&client)?;
     writeln!(stdout(), "saved the field {name} for {}", printable(&selector))?;
-    if wanted.is_some_and(|team| !team.is_empty()) && team.is_none() {
-        return Err(Failure::NotDone("this node's release has ignored --team; use an upgraded node".to_owned()));
-    }
     let mut query = all_streams();
     query
         .selector

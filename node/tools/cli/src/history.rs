@@ -6,11 +6,10 @@ use std::time::Duration;
 use clap::Args;
 use jiff::tz::TimeZone;
 use logmesh_api::changes::{self, HISTORY_PATH, PastChange};
-use ureq::http::StatusCode;
 
 use super::client::Target;
 use super::consent::show_difference;
-use super::output::{printable, stdout, table, warn};
+use super::output::{printable, stdout, table};
 use super::{Exit, Failure};
 
 /// Lists the latest changes.
@@ -27,15 +26,8 @@ impl History {
     /// Prints the changes, the newest first.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let client = self.target.client(ANSWER_TIMEOUT)?;
-        let answer = client.get(HISTORY_PATH, &[], &[])?;
-        if answer.status == StatusCode::NOT_FOUND {
-            return Err(no_history());
-        }
-        let answer = answer.accepted(&client)?;
+        let answer = client.get(HISTORY_PATH, &[], &[])?.accepted(&client)?;
         let history: changes::History = answer.json(&client)?;
-        for node in &history.older_nodes {
-            warn(&format!("{} runs an older release; changes made through it are not in the history", printable(node)));
-        }
         let text = match history.changes.is_empty() {
             _ if self.json => String::from_utf8_lossy(&answer.body).into_owned() + "\n",
             true => "no changes\n".to_owned(),
@@ -44,11 +36,6 @@ impl History {
         stdout().write_all(text.as_bytes())?;
         Ok(Exit::Done)
     }
-}
-
-/// Returns the error for a node whose release has no history.
-pub(super) fn no_history() -> Failure {
-    Failure::NotDone("this node runs an older release, which has no history; name another one with --node".to_owned())
 }
 
 /// Returns a time in RFC 3339 as local time, in whole seconds.

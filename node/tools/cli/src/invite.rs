@@ -143,7 +143,7 @@ fn offer(host: &mut Host, ip: IpAddr) -> Result<Offer, Failure> {
     })
 }
 
-/// Returns the rules of the mesh, or `None` if this token or the release of the node cannot list them.
+/// Returns the rules of the mesh, or `None` if this token cannot list them.
 fn offered_rules(host: &Host) -> Option<Vec<ListedRule>> {
     let (mut rules, mut bytes): (Vec<ListedRule>, _) = (host.ask(rules::PATH).ok()?, 0);
     for listed in &mut rules {

@@ -140,9 +140,9 @@ impl Query {
             warn(&format!("the query found no data in this time range{why}"));
         }
         cut.iter().for_each(|cut| warn(cut));
-        if self.explain {
+        if let Some(explanation) = last.data.stats.explain.as_ref().filter(|_| self.explain) {
             let names = NodeNames::of(&client, tenant.as_deref());
-            write!(stderr(), "{}", explain::show(last.data.stats.explain.as_ref(), &names))?;
+            write!(stderr(), "{}", explain::show(explanation, &names))?;
         } else {
             tell_work(took, &last.data.stats.summary);
         }
@@ -163,7 +163,8 @@ impl Query {
         let is_paged = matches!(parse(&self.logql), Ok(Expr::Log(_))) && !self.json && !self.explain;
         // `--strict` and `--json` print all of an answer or nothing. Slices would count a block several times.
         let is_watched = io::stdout().is_terminal() && io::stderr().is_terminal();
-        let wants_interim = is_watched && self.strict.is_none() && !self.json && !self.explain;
+        let is_instant_log = self.instant && is_paged;
+        let wants_interim = is_watched && self.strict.is_none() && !self.json && !self.explain && !is_instant_log;
         let route = match (self.instant, is_paged && self.strict.is_none()) {
             (true, _) => Route::Instant,
             (false, true) => Route::Search,

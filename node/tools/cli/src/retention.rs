@@ -112,8 +112,7 @@ fn apply(client: &Client, class: Option<&str>, consent: Consent) -> Result<Exit,
     for class in classes {
         let effect =
             Request::Post(APPLY_PATH, &[("class", class)]).preview(client, &[]).map_err(Failure::of_arguments)?;
-        let older = || Failure::NotDone("this node runs an older release, which always waits; upgrade it".to_owned());
-        let (effect, name) = (effect.ok_or_else(older)?, printable(class));
+        let name = printable(class);
         consent::print(&effect);
         if consent.is_explicit(&format!("Delete these records of the class {name} {} now?", crate::scope::nodes()))? {
             let terms = effect.difference.after.unwrap_or_default();

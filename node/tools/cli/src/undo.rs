@@ -7,7 +7,7 @@ use logmesh_api::changes::UNDO_PATH;
 
 use super::client::Target;
 use super::consent::{self, ANSWER_TIMEOUT, Consent, Request, say};
-use super::history::{local_time, no_history};
+use super::history::local_time;
 use super::output::{printable, stdout};
 use super::{Exit, Failure};
 
@@ -25,8 +25,9 @@ impl Undo {
     /// person's.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let client = self.target.client(ANSWER_TIMEOUT)?;
-        let effect = Request::Post(UNDO_PATH, &[]).preview(&client, &[])?.ok_or_else(no_history)?;
-        let last = effect.undoes.as_ref().ok_or_else(no_history)?;
+        let effect = Request::Post(UNDO_PATH, &[]).preview(&client, &[])?;
+        let last =
+            effect.undoes.as_ref().ok_or_else(|| Failure::NotDone("the node names no change to undo".to_owned()))?;
         let (subject, user, node) = (printable(&last.difference.subject), printable(&last.user), printable(&last.node));
         say(&format!("{user} changed {subject} on node {node} at {}. Undoing it means:\n", local_time(&last.time)));
         consent::print(&effect);

@@ -35,7 +35,7 @@ pub(super) fn warn_of_arithmetic(typed: &str) {
 }
 
 /// Warns if a selector or a field of a query has matched nothing lately, which suggests a typing mistake. With `is_whole`,
-/// a line must have passed all filters. Says nothing if the node refuses the question, as an older release does.
+/// a line must have passed all filters. Says nothing if the node refuses the question.
 pub(super) fn warn_unless_matching(client: &Client, tenant: Option<&str>, query: &str, is_whole: bool) {
     let parameters = [("query", query), ("whole", if is_whole { "true" } else { "false" })];
     let answer = get_when_ready(client, matching::PATH, &parameters, tenant).and_then(|it| it.accepted(client));
@@ -60,9 +60,6 @@ impl Searching<'_> {
         let asked = [&[("words", words), ("query", within), ("force", "true")], more].concat();
         let parameters = self.parameters(&asked);
         let answer = get_when_ready(self.client, WORDS_PATH, &parameters, self.tenant)?;
-        if answer.status == 404 {
-            return Err(Failure::NotDone("this node's release cannot search for words; write LogQL".to_owned()));
-        }
         let answer = answer.accepted(self.client).map_err(|error| located(within, error))?;
         let Translation { query, notes, .. } = answer.json(self.client)?;
         notes.iter().for_each(|note| warn(&printable(note)));

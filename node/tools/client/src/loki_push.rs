@@ -72,16 +72,8 @@ impl Rejections {
                 reasons: answer.text_from(counts.reasons_at.unwrap_or(0)),
                 too_old: counts.too_old,
             }),
-            (StatusCode::BAD_REQUEST, None) => Self::of_older_node(answer),
             _ => None,
         }
-    }
-
-    /// Reads the 400 of a release without `Logmesh-Records`. Such a node sends `Logmesh-Copies` only if it has kept the
-    /// other records, and its body then begins with the count. Loki sends neither header.
-    fn of_older_node(answer: &Answer) -> Option<Self> {
-        let reasons = answer.copies.map(|_| answer.text())?;
-        Some(Self { count: reasons.split(' ').next()?.parse().ok()?, reasons, too_old: false })
     }
 }
 

@@ -44,11 +44,6 @@ impl Archiving {
         chosen: &mut Chosen,
     ) -> Result<Self, Failure> {
         let offer = link.insist(|link| link.archive_offer(chosen.state.policies.get(ID_KEY), &chosen.members))?;
-        if offer.is_none() && intent.is_drill {
-            let why = "this node runs an older release, which would change the archive in a drill; upgrade it";
-            return Err(Failure::NotDone(why.to_owned()));
-        }
-        let offer = offer.unwrap_or_default();
         let drill = intent.is_drill.then_some("drill");
         let Some(location) = offer.location else { return Ok(Self { wanted: drill, ..Self::default() }) };
         // The row of the backup wins, if it has one.

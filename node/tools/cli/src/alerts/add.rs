@@ -126,7 +126,7 @@ impl Add {
             ruler.tell_recipients(&plain)?;
             return self.past.test(&ruler, &[if self.team.is_some() { group } else { plain }], false);
         }
-        self.save(&ruler, &group, &plain)?;
+        self.save(&ruler, &group)?;
         if self.team.is_some() {
             // The node has translated the words with only the team's saved fields.
             check(&ruler.get(&path_of(NAMESPACE, Some(&self.name)), &[("format", "json")])?.json(&ruler.client)?);
@@ -140,22 +140,15 @@ impl Add {
         Ok(Exit::Done)
     }
 
-    /// Saves `group`. A release without sources refuses it, and gets the `plain` form instead.
-    fn save(&self, ruler: &Ruler, group: &GroupSpec, plain: &GroupSpec) -> Result<(), Failure> {
+    fn save(&self, ruler: &Ruler, group: &GroupSpec) -> Result<(), Failure> {
         let (path, mut headers) = (format!("{GROUPS_PATH}/{NAMESPACE}"), ruler.headers());
         headers.extend((!self.replace).then_some(("If-None-Match", "*")));
-        let post = |group: &GroupSpec| ruler.client.post(&path, &[], &headers, group.to_yaml().as_bytes());
-        let answer = post(group)?;
-        let is_plain = answer.status == 400 && self.team.is_none();
-        let answer = if is_plain { post(plain)? } else { answer };
+        let answer = ruler.client.post(&path, &[], &headers, group.to_yaml().as_bytes())?;
         if answer.status == 412 {
             let name = printable(&self.name);
             return Err(Failure::NotDone(format!("the rule {name} exists; add --replace, or choose another name")));
         }
         answer.accepted(&ruler.client)?;
-        if is_plain {
-            warn("this node has accepted the rule only as LogQL; it may run an older release");
-        }
         Ok(())
     }
 

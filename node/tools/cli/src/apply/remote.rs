@@ -11,7 +11,6 @@ use logmesh_api::{limits, rules, settings};
 use logmesh_protocol::retention::DEFAULT_NAME;
 use logmesh_settings::config::parse_duration;
 use serde_json::json;
-use ureq::http::StatusCode;
 
 use super::files::Wanted;
 use super::reason;
@@ -48,10 +47,6 @@ impl Remote {
     pub(super) fn compare(&self, wanted: &[Wanted]) -> Result<Comparison, Failure> {
         let body = json!(Vec::from_iter(wanted.iter().map(|wanted| &wanted.object))).to_string();
         let answer = self.0.post(COMPARE_PATH, &[], &[], body.as_bytes())?;
-        if answer.status == StatusCode::NOT_FOUND {
-            let sentence = "this node runs an older release, which cannot apply files; name another one with --node";
-            return Err(Failure::NotDone(sentence.to_owned()));
-        }
         Ok(answer.accepted(&self.0)?.json(&self.0)?)
     }
 
@@ -68,7 +63,7 @@ impl Remote {
             let (path, parameters) = (&call.path, &call.parameters());
             let request =
                 if step.removes { Request::Delete(path, parameters) } else { Request::Post(path, parameters) };
-            Ok(request.preview(&self.0, &[])?.unwrap_or(Effect { harmful: true, ..Effect::default() }))
+            request.preview(&self.0, &[])
         };
         let mut calls = if step.concerns_logs() { step.calls() } else { Vec::new() };
         // A node accepts the last one only after the others.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use logmesh_api::export::{Batches, EXPORT_PATH, Export, HOURS_PATH, Hour, Hours, PageHead, ROWS_PATH, range_of_hour};
-use logmesh_export::{Column, is_key};
+use logmesh_export::Column;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use parking_lot::Mutex;
@@ -71,9 +71,6 @@ pub(super) fn describe(
     let parameters =
         Vec::from_iter(range.iter().map(|(name, value)| (*name, value.as_str())).chain([("query", logql)]));
     let answer = get_when_ready(client, EXPORT_PATH, &parameters, tenant)?;
-    if answer.status == 404 {
-        return Err(Failure::NotDone("this node's release cannot export; upgrade it first".to_owned()));
-    }
     Ok(answer.accepted(client).map_err(|error| located(logql, error))?.json(client)?)
 }
 
@@ -210,9 +207,9 @@ pub(super) fn part_of(range: TimeRange, hour: u32) -> TimeRange {
     TimeRange { start: range.start.max(whole.start), end: range.end.min(whole.end) }
 }
 
-/// Returns the field and the type of a column. Older nodes know no keys, and refuse a type in capitals.
+/// Returns the field and the type of a column.
 fn parameter(Column { field, kind, .. }: &Column) -> String {
-    format!("{field}:{}", if is_key(field) { kind.name().to_uppercase() } else { kind.name().to_owned() })
+    format!("{field}:{}", kind.name())
 }
 
 pub(super) fn rfc3339(time: Timestamp) -> String {

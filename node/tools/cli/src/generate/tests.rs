@@ -115,11 +115,7 @@ fn a_refusal_ends_the_run_and_says_what_to_do() {
 
 #[test]
 fn other_failures_are_counted() {
-    for answer in [
-        "500 Error|a bug",
-        "400 Bad;logmesh-records: stored=1, rejected=1|line 2: too old",
-        "400 Bad;logmesh-copies: 1|1 record was rejected, all others were kept: line 2: too old",
-    ] {
+    for answer in ["500 Error|a bug", "400 Bad;logmesh-records: stored=1, rejected=1|line 2: too old"] {
         let (outcome, report, _) = send(&[], Box::leak(Box::new([answer])));
         assert!(matches!(outcome, Ok(Exit::Failed)), "{outcome:?}");
         assert!(report.contains("errors   1\n"), "{report}");

@@ -102,18 +102,12 @@ impl Host {
     /// Returns the state of the node. Waits for the service, because it may just have been installed.
     pub(crate) fn running(&self) -> Result<Status, Failure> {
         let deadline = Instant::now() + if self.is_service() { START_TIMEOUT } else { Duration::ZERO };
-        let running: Status = loop {
+        loop {
             match self.ask(status::PATH) {
                 Err(ClientError::Unreachable { .. }) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
-                answer => break answer?,
+                answer => return Ok(answer?),
             }
-        };
-        // Without the settings, the two hosts could neither agree on them nor notice a conflict.
-        if running.mesh_settings.is_empty() {
-            let why = "the running node does not report its mesh-wide settings; restart it with this release";
-            return Err(Failure::NotDone(why.to_owned()));
         }
-        Ok(running)
     }
 
     /// Returns whether the running node requires tokens. The file cannot tell, because flags override it.

@@ -57,8 +57,7 @@ fn try_rule(host: &Host, rule: &ListedRule) -> Result<Effect, String> {
     let client = host.client().map_err(|error| error.to_string())?;
     let owned = parameters(&rule.name, &rule.rule);
     let borrowed = Vec::from_iter(owned.iter().map(|(name, value)| (*name, value.as_str())));
-    let effect = Request::Post(PATH, &borrowed).preview(&client, &[(EXAMINE_HEADER, "all")]);
-    effect.map_err(|error| error.to_string())?.ok_or_else(|| "the running node has an older release".to_owned())
+    Request::Post(PATH, &borrowed).preview(&client, &[(EXAMINE_HEADER, "all")]).map_err(|error| error.to_string())
 }
 
 /// Returns no lines if it is certain that the rule matches nothing.

@@ -180,7 +180,7 @@ impl Sending<'_> {
     ) -> Result<(), Failure> {
         let answer = outcome?;
         let Some(rejected) = Rejections::of(&answer) else { return Ok(answer.accepted(&self.client).map(drop)?) };
-        // Older nodes do not count dropped records, but they count the stored ones.
+        // Loki sends no counts.
         let passed = request.lines.saturating_sub(rejected.count);
         let stored = answer.records.map_or(passed, |counts| counts.stored.min(passed));
         self.tally(|tally| {

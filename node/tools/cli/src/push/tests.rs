@@ -131,7 +131,7 @@ fn sending_again_has_an_end() {
 
 #[test]
 fn bad_records_are_told_and_good_ones_kept() {
-    let answers = &["400 Bad;logmesh-copies: 2|1 record was rejected, all others were kept: line 2: too old"];
+    let answers = &["400 Bad;logmesh-copies: 2\r\nlogmesh-records: stored=2, rejected=1|line 2: too old"];
     let (outcome, said, _) = push(&["--json"], "a\nb\nc\n", answers);
     assert!(matches!(outcome, Ok(Exit::Failed)), "{outcome:?}");
     let said: serde_json::Value = serde_json::from_str(&said).unwrap();
@@ -174,15 +174,11 @@ fn labels_are_checked_before_anything_is_sent() {
 
 #[test]
 fn a_node_says_how_many_it_rejected() {
-    let older = "3 records were rejected, all others were kept: line 4: too long";
-    let older_one = "1 record was rejected, all others were kept: line 4: too long";
     for (status, records, copies, body, expected) in [
         (204_u16, "stored=5, rejected=0", Some(1), "", Some((0, "", false))),
         (400, "stored=2, rejected=3, too-old, reasons-at=7", Some(1), "any 9: line 4\n", Some((3, "line 4", true))),
         (400, "stored=2, rejected=3, reasons-at=99", Some(1), "too old", Some((3, "too old", false))),
         (503, "stored=2, rejected=3", Some(1), "send it again", None),
-        (400, "", Some(1), older, Some((3, older, false))),
-        (400, "", Some(1), older_one, Some((1, older_one, false))),
         (204, "", None, "", Some((0, "", false))),
         (400, "", None, "3 lambs were rejected", None),
         (400, "", None, "the body is no UTF-8", None),

@@ -5,9 +5,8 @@ use logmesh_api::explain::{Explanation, NodeScan, QueryStages, ScanReport};
 use super::super::node_names::NodeNames;
 use super::super::output::{human_bytes, human_count, printable, table};
 
-/// Returns an explanation as text. `None` stands for a node that gives none.
-pub(super) fn show(explanation: Option<&Explanation>, names: &NodeNames) -> String {
-    let Some(explanation) = explanation else { return "this node's release cannot explain queries\n".to_owned() };
+/// Returns an explanation as text.
+pub(super) fn show(explanation: &Explanation, names: &NodeNames) -> String {
     let mut text = match explanation.restricted {
         true => "the figures are not shown, because this token may read only some streams\n".to_owned(),
         false => [summary(&explanation.total(), explanation.seconds), nodes(&explanation.nodes, names)].join("\n"),
@@ -86,10 +85,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_of_an_older_release_has_only_its_total_time() {
+    fn a_node_without_a_report_has_only_its_total_time() {
         let nodes = r#"{"nodes":[{"node":"a","seconds":0.002},{"node":"b","report":{"blocks_read":1200,"new":1}}]}"#;
-        let text = show(Some(&serde_json::from_str(nodes).unwrap()), &NodeNames::default());
+        let text = show(&serde_json::from_str(nodes).unwrap(), &NodeNames::default());
         assert!(text.contains("a     2.0 ms  unknown") && text.contains("1,200 (0 B of their 0 B)"), "{text}");
-        assert!(show(None, &NodeNames::default()).contains("cannot explain"));
     }
 }

@@ -106,7 +106,7 @@ pub(super) enum Found {
 }
 
 impl<'a> Request<'a> {
-    /// Sends the query. Repeats it while the node starts, and without the features that the node refuses.
+    /// Sends the query. Repeats it while the node starts, and without the spare entries if the node refuses them.
     pub(super) fn send(mut self) -> Result<Replies<'a>, ClientError> {
         let deadline = Instant::now() + START_MAX;
         loop {
@@ -115,10 +115,6 @@ impl<'a> Request<'a> {
                 parts @ (Replies::Parts(_) | Replies::Pages(_)) => return Ok(parts),
             };
             match answer.status.as_u16() {
-                // Older releases search only for lines.
-                400 | 404 if self.wants_interim && self.route != Route::Search => self.wants_interim = false,
-                // The previous release lacks this route.
-                404 if self.route == Route::Search => self.route = Route::Range,
                 // The spare entries may exceed the node's maximum.
                 400 if self.spare > 0 => self.spare = 0,
                 _ if waits_for_start(&answer, deadline) => {}

@@ -182,18 +182,14 @@ impl Mesh {
     }
 }
 
-/// Reads a route for admins. Returns `None` if the token lacks the right, or the node is too old to have it.
+/// Reads a route for admins. Returns `None` if the token lacks the right.
 fn as_admin<T: DeserializeOwned>(
     client: &Client,
     path: &str,
     parameters: &[(&str, &str)],
 ) -> Result<Option<T>, Failure> {
     let answer = client.get(path, parameters, &[])?;
-    if matches!(answer.status.as_u16(), 403 | 404) {
-        Ok(None)
-    } else {
-        Ok(Some(answer.accepted(client)?.json(client)?))
-    }
+    if answer.status == 403 { Ok(None) } else { Ok(Some(answer.accepted(client)?.json(client)?)) }
 }
 
 /// Returns the earliest time that a class keeps on the nodes or in the archive, and why. A shorter term counts
