@@ -92,7 +92,7 @@ impl FromArgMatches for Flags {
 
 fn start_log(config: &Config) -> Result<(), Failure> {
     // By default, libraries log only problems. The user's filter comes last and can therefore override this.
-    let filter = EnvFilter::try_new(format!("{LIBRARIES},{}", with_moved_parts(&config.own.log))).map_err(|error| {
+    let filter = EnvFilter::try_new(format!("{LIBRARIES},{}", config.own.log)).map_err(|error| {
         let (origin, why) = (config.own.log.clone(), error.to_string());
         Failure::Config(ConfigError::Invalid { key: "node.log", origin, why })
     })?;
@@ -105,41 +105,6 @@ fn start_log(config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Adds to a filter of the log the present names of the parts that it calls by the names of older releases.
-fn with_moved_parts(filter: &str) -> String {
-    let mut directives =
-        Vec::from_iter(filter.split(',').map(|it| it.split_at(it.find(['=', '[']).unwrap_or(it.len()))));
-    // The more specific directive wins, also if both lead to the same part.
-    directives.sort_by_key(|(part, _)| part.len());
-    let mut all = filter.to_owned();
-    for (part, level) in directives.into_iter().filter(|(part, _)| part.contains("::")) {
-        let within = MOVED_PARTS.iter().find_map(|(old, new)| Some(format!("{new}{}", part.strip_prefix(old)?)));
-        let below = MOVED_PARTS.iter().filter(|(old, _)| *old != part && old.starts_with(part));
-        all.extend(within.as_deref().into_iter().chain(below.map(|(_, new)| *new)).map(|new| format!(",{new}{level}")));
-    }
-    all
-}
-
-/// The first row that contains a part applies, and all rows within that part.
-const MOVED_PARTS: &[(&str, &str)] = &[
-    ("logmesh::alerts", "logmesh_alerts"),
-    ("logmesh::query", "logmesh_query"),
-    ("logmesh::handles", "logmesh_runtime"),
-    ("logmesh::run", "logmesh_cli::run"),
-    ("logmesh::auth", "logmesh_access"),
-    ("logmesh::forward", "logmesh_intake::forward"),
-    ("logmesh::intake", "logmesh_intake::intake"),
-    ("logmesh::listen", "logmesh_intake::listen"),
-    ("logmesh::rules", "logmesh_intake::rules"),
-    ("logmesh::archive", "logmesh_admin::archive"),
-    ("logmesh::changes", "logmesh_admin::changes"),
-    ("logmesh::transfer", "logmesh_admin::transfer"),
-    ("logmesh::shell::archive", "logmesh_admin::jobs::archive"),
-    ("logmesh::shell::catch_up", "logmesh_admin::jobs::catch_up"),
-    ("logmesh::shell::erasure", "logmesh_admin::jobs::erasure"),
-    ("logmesh::shell::quotes", "logmesh_admin::jobs::quotes"),
-    ("logmesh::", "logmesh_runtime::"),
-];
 /// The id of the flag `--config`.
 const FILE: &str = "config";
 const LIBRARIES: &str = "chitchat=error,libp2p_swarm=warn,libp2p_tcp=warn,rmcp=off,yamux=error";
@@ -164,20 +129,6 @@ mod tests {
     struct Line {
         #[command(flatten)]
         run: Run,
-    }
-
-    #[test]
-    fn filters_of_the_log_can_have_the_names_of_older_releases() {
-        for (filter, added) in [
-            ("info,logmesh_gossip=debug", ""),
-            ("warn,logmesh::query::tail=debug,logmesh::alerts=off", ",logmesh_alerts=off,logmesh_query::tail=debug"),
-            ("logmesh::handles::announce=trace", ",logmesh_runtime::announce=trace"),
-            ("logmesh::forwarding::sender=debug", ",logmesh_intake::forwarding::sender=debug"),
-            ("logmesh::shell::e=off", ",logmesh_runtime::shell::e=off,logmesh_admin::jobs::erasure=off"),
-            ("logmesh::tls", ",logmesh_runtime::tls"),
-        ] {
-            assert_eq!(with_moved_parts(filter), format!("{filter}{added}"));
-        }
     }
 
     #[test]

@@ -36,7 +36,7 @@ struct Add {
     /// The name of a rule, or label matchers such as '{alertname="HighErrors", host="web1"}'
     matchers: String,
     /// How long the silence lasts [default: 2h]
-    #[arg(long = "for", alias = "duration", value_name = "DURATION")]
+    #[arg(long = "for", value_name = "DURATION")]
     duration: Option<String>,
     /// The reason, for the list and the audit trail
     #[arg(long)]

@@ -48,7 +48,6 @@ enum Format {
     /// A header, and values separated by commas, semicolons, tabs, bars or spaces
     Csv,
     /// JSON objects, one in each line or in an array, or a table of pandas
-    #[value(alias = "json")]
     Jsonl,
 }
 
