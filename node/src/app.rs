@@ -2,7 +2,6 @@
 
 mod archive;
 pub(crate) mod deposits;
-pub(crate) mod emptied;
 mod forwarders;
 pub(crate) mod lifecycle;
 mod members;

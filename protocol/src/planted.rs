@@ -176,11 +176,13 @@ pub enum Bug {
     CloneUnnoticed,
     /// Awaits nothing from a forwarder that has stopped cleanly.
     StoppedUnmissed,
+    /// Does not report that the store was lost.
+    LostStoreUntold,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 85] = [
+    pub const ALL: [Bug; 86] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -266,6 +268,7 @@ impl Bug {
         Bug::ResendSkipped,
         Bug::CloneUnnoticed,
         Bug::StoppedUnmissed,
+        Bug::LostStoreUntold,
     ];
 }
 

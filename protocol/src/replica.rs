@@ -38,7 +38,7 @@ use self::seal::Seals;
 use self::segments::Segments;
 use self::serve::Serving;
 use self::share::Share;
-use self::state::State;
+use self::state::{State, UNKNOWN_LOSS};
 use self::stop::Stopping;
 use crate::config::Config;
 use crate::id::{Boot, NodeId};
@@ -87,6 +87,7 @@ mod on_confirmations;
 mod on_delivery;
 mod on_erasures;
 mod on_handover;
+mod on_loss;
 mod on_members;
 mod on_persisted;
 mod on_restore;
@@ -180,6 +181,7 @@ impl Replica {
         let mut state = State::decode(&found.state).unwrap_or_default().of(id);
         let members = Members::recovered(&context, &mut state, Absences::recovered(&found.absences));
         let mut segments = Segments::recovered(found.segments);
+        let has_unknown_loss = state.quarantined.remove(&UNKNOWN_LOSS).is_some();
         segments.remember_quarantined(state.quarantined);
         Self {
             rollback: Rollback::recovered(members.table(), policies.table()),
@@ -207,7 +209,7 @@ impl Replica {
             share: Share::recovered(&found.share),
             balance: Balance::default(),
             disk: Disk::default(),
-            persistence: Persistence::new(),
+            persistence: Persistence::new(has_unknown_loss),
             announced: Announced::default(),
             stop: None,
             has_begun: false,

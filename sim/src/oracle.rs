@@ -79,6 +79,8 @@ struct Batch {
     heard_at: u64,
     /// Whether a rollback has ever taken one of its copies.
     was_rolled_back: bool,
+    /// The losses of its copies that answers need not report any more.
+    given_up: Vec<CopyState>,
     /// Disks on which the batch became durable.
     disks: Vec<DiskCopy>,
     /// When a query last missed the batch after its acknowledgement.
@@ -168,6 +170,7 @@ impl Oracle {
                     shown: Timestamp::MIN,
                     heard_at: 0,
                     was_rolled_back: false,
+                    given_up: Vec::new(),
                     disks,
                     absent: None,
                     present: None,
@@ -219,6 +222,14 @@ impl Oracle {
         for batch in self.segments.values_mut().flat_map(|record| record.batches.iter_mut().flatten()) {
             // Excuse: "A node has started from an old copy of its disk."
             batch.was_rolled_back |= batch.disks.iter().any(is_unseen);
+        }
+    }
+
+    /// Records that answers need not report what a host has lost so far.
+    pub fn on_given_up(&mut self, host: NodeId) {
+        for batch in self.segments.values_mut().flat_map(|record| record.batches.iter_mut().flatten()) {
+            let lost = batch.disks.iter().filter(|it| node(it.disk) == host && it.state != CopyState::Whole);
+            batch.given_up.extend(lost.map(|copy| copy.state));
         }
     }
 

@@ -140,6 +140,8 @@ fn is_within(fault: &mut Fault, count: u16) -> bool {
         | Fault::RestoreDisk { node }
         | Fault::SlowDrops { node, .. }
         | Fault::WipeDisk { node }
+        | Fault::LoseStore { node }
+        | Fault::AcceptLoss { node }
         | Fault::TakeImage { node }
         | Fault::SwapImage { node }
         | Fault::FlipBits { node, .. }

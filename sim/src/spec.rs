@@ -345,8 +345,19 @@ pub enum Fault {
         /// The delay.
         by: Duration,
     },
-    /// Crashes a node if it is running, and erases its disk. The node stays down.
+    /// Crashes a node if it is running, and erases its disk. The node stays down. An operator accepts the loss before its
+    /// next start, so only the copies on other disks keep answers sound.
     WipeDisk {
+        /// The node.
+        node: u16,
+    },
+    /// The same, but no operator accepts the loss.
+    LoseStore {
+        /// The node.
+        node: u16,
+    },
+    /// Runs `logmesh forget --damaged --force` on a node, if it is running.
+    AcceptLoss {
         /// The node.
         node: u16,
     },

@@ -27,6 +27,7 @@ mod balance;
 mod erasures;
 mod fleet;
 mod images;
+mod losses;
 mod pages;
 mod policies;
 mod ranges;
@@ -137,6 +138,7 @@ pub fn draw(seed: u64) -> Plan {
     }
     archive::add(&mut plan);
     images::add(&mut plan);
+    losses::add(&mut plan);
     pages::add(&mut plan);
     plan
 }

@@ -112,6 +112,12 @@ fn check_recovery(plan: &Plan, world: &mut World) -> Result<Duration, String> {
     for index in world.indices().filter(|index| world.is_up(*index)).take(QUERIED_MAX).collect::<Vec<_>>() {
         world.query(index);
     }
+    // A node with an unknown loss cannot leave.
+    for node in world.indices() {
+        if world.host(node).replica.as_ref().is_some_and(Replica::has_unknown_loss) {
+            world.inject(&Fault::AcceptLoss { node });
+        }
+    }
     world.check();
     let reads = world.oracle.reads();
     if reads.lost > 0 && !plan.damages_disks {

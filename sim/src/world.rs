@@ -7,7 +7,7 @@ use logmesh_protocol::config::Config;
 use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::id::{Boot, NodeId};
 use logmesh_protocol::member::MemberRow;
-use logmesh_protocol::replica::{Append, Input, Replica, Ticket, confirmed_clock};
+use logmesh_protocol::replica::{Append, Input, Recovered, Replica, Ticket, confirmed_clock};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Instant;
 use rand::{RngExt, SeedableRng};
@@ -343,7 +343,7 @@ impl World {
             // The initial members count as nodes that have been running for a long time, so their clocks are confirmed.
             host.disk.expiry = confirmed_clock(host.now(nanos).timestamp, retention).into();
         }
-        let is_empty = host.disk.state.is_empty();
+        let is_empty = Recovered { state: host.disk.state.clone(), ..Recovered::default() }.is_new();
         let had_left = std::mem::take(&mut host.has_left);
         host.established_until = if host.is_established { nanos } else { host.established_until };
         // Hosts that start with the simulation are established: other nodes know that they are running. A restart after

@@ -118,6 +118,7 @@ fn stories_detect_the_rare_bugs() {
         (Bug::UncheckedUploaded, "a clean archive has no erased records"),
         (Bug::RollbackVouched, "sound completeness"),
         (Bug::DamagedCopyConfirmed, "nothing is dropped too early"),
+        (Bug::LostStoreUntold, "sound completeness"),
     ];
     assert_eq!(Vec::from_iter(promises), expected.map(|(bug, promise)| (bug, Some(promise.to_owned()))));
 }

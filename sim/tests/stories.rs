@@ -24,6 +24,8 @@ mod confirmations;
 mod departures;
 #[path = "stories/handover.rs"]
 mod handover;
+#[path = "stories/losses.rs"]
+mod losses;
 #[path = "stories/policies.rs"]
 mod policies;
 #[path = "stories/queries.rs"]

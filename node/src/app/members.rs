@@ -49,6 +49,7 @@ impl App {
                     true => self.disk().state,
                     false => peer_disk(fact("disk"), &fact("full"), member.live),
                 },
+                has_lost_records: seen.view.peers.get(&member.node).is_some_and(|it| it.live && it.said.damaged),
                 drops_nearly_all: match own {
                     true => self.intake.drops().1.iter().any(Drops::is_nearly_all),
                     false => member.live && facts.contains_key(facts::DROPS_NEARLY_ALL),

@@ -119,9 +119,6 @@ async fn forget_damaged(app: &App, is_forced: bool) -> Result<Forgotten, Refused
         let sentence = "a member that is not live may have these records; start it first (use `--force`, or force=true over HTTP, to give them up all the same)";
         return Err(Refused::new(StatusCode::CONFLICT, sentence));
     }
-    if app.queries.lost_before().is_some() {
-        app.forget_emptied().map_err(|error| Refused::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
-    }
     let batches = app.mesh.ask(|replica, _| replica.lost().values().map(SeqSet::len).sum()).await;
     app.mesh.tell(Input::AcceptLoss).await;
     Ok(Forgotten { forgotten: app.node.to_string(), batches: Some(batches.ok_or_else(stopping)?) })

@@ -37,6 +37,7 @@ fn to_json(completeness: &Completeness, missing: &MissingFrom) -> Value {
         Reason::Refused => ("refused", None),
         Reason::OtherMembers => ("other_members", None),
         Reason::Unreadable => ("unreadable", None),
+        Reason::LostStore => ("lost_store", None),
         Reason::GivenUp => ("given_up", None),
         Reason::OtherDeletions => ("other_deletions", None),
     };

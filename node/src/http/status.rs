@@ -87,7 +87,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         refused: refused(app),
         segments,
         store: store(&app.store.stats()),
-        repair: repair(&repair_status, app.queries.lost_before().is_some()),
+        repair: repair(&repair_status),
         kubernetes_problems: app.lifecycle.problems.lock().values().flatten().cloned().collect(),
         jobs: jobs(app),
     };
@@ -309,9 +309,9 @@ fn store(stats: &Stats) -> Store {
     }
 }
 
-fn repair(repair: &RepairStatus, has_lost_store: bool) -> Repair {
+fn repair(repair: &RepairStatus) -> Repair {
     Repair {
-        has_lost_store,
+        has_lost_store: repair.has_unknown_loss,
         rounds: repair.rounds,
         in_sync: repair.in_sync,
         last_round_seconds_ago: repair.last_round.map(|ago| ago.as_secs_f64()),

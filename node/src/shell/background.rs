@@ -45,9 +45,6 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     jobs.spawn("costs", app.clone(), |app| super::costs::announce(app).boxed());
     jobs.spawn("retention", app.clone(), |app| retention::watch(app).boxed());
     jobs.spawn("baselines", app.clone(), |app| quotes::remove(app).boxed());
-    if app.recall_emptied() {
-        jobs.spawn("emptied", app.clone(), |app| app.watch_emptied().boxed());
-    }
     forwarders::start(app);
     super::forwarder_hosts::start(app);
     archive::start(&app.services);

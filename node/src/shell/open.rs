@@ -1,9 +1,10 @@
 //! Opens the data directory, and reads what the last run saved.
 
-use std::fs::{DirBuilder, Permissions};
+use std::fs::{DirBuilder, File, Permissions};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
+use logmesh_api::problems::EMPTIED;
 use logmesh_intake::Held;
 use logmesh_intake::forwarding::role::{self, Past};
 use logmesh_net::Identity;
@@ -29,15 +30,11 @@ pub(super) fn open(config: &Config, settings: StoreSettings) -> Result<Opened, R
     let settings = StoreSettings { vital_prefixes: VITAL_PREFIXES, ..settings };
     let open_store = || Store::open(&logs, settings.clone()).map_err(RunError::from);
     let (store, found) = role::open((data, &logs), &[KEY_FILE, "deletions.damaged"], open_store)?;
-    let has_run = data.join(KEY_FILE).exists();
+    note_loss(config, &store, &found)?;
     let identity = Identity::load_or_create(&data.join(KEY_FILE))?;
-    if found.has_lost_data {
-        // The saved state claims that the node has everything that it wrote earlier. This may no longer be true, so
-        // the state keeps only what is missing.
-        let saved = store.setting(STATE_KEY).ok().flatten().unwrap_or_default();
-        let state = Recovered::state_after_loss(&saved, found.lost.clone());
-        store.put_setting(STATE_KEY, &state).map_err(|error| RunError::Read(error.to_string()))?;
-        store.forget_loss().map_err(|error| RunError::Read(error.to_string()))?;
+    if data.join(HANDED_OVER_FILE).exists() {
+        let removed = std::fs::remove_file(data.join(HANDED_OVER_FILE)).and_then(|()| File::open(data)?.sync_all());
+        removed.map_err(|source| RunError::Data { path: data.to_owned(), source })?;
     }
     let remembered = remembered::read(&store, data)?;
     let contacts = Contacts::read(&store).map_err(|error| RunError::Read(error.to_string()))?;
@@ -60,15 +57,38 @@ pub(super) fn open(config: &Config, settings: StoreSettings) -> Result<Opened, R
         scrub: remembered.scrub.into(),
         segments: segments.collect(),
     };
-    if has_run && recovered.is_new() && !found.is_witnessed && !config.is_forwarder() {
-        crate::app::emptied::note(&store).map_err(|error| RunError::Read(error.to_string()))?;
-    }
     if role::settle(config, &store, &found, past(&recovered, &contacts, identity.node()), Held::exist_in(&store))? {
         drop(store);
         return open(config, settings);
     }
     let settings = store.setting(SETTINGS_KEY).map_err(|error| RunError::Read(error.to_string()))?;
     Ok((store, identity, recovered, contacts, settings.unwrap_or_default()))
+}
+
+/// Notes that other nodes have confirmed all records of the store, so that it may be replaced before the next start.
+pub(super) fn note_handed_over(data: &Path) {
+    if let Err(error) = File::create(data.join(HANDED_OVER_FILE)) {
+        tracing::warn!(%error, "cannot note the clean stop in the data directory");
+    }
+}
+
+/// Replaces the saved state after a loss, because it claims that the node has everything that it wrote earlier. A new store gets
+/// a state before the node gets its key, so a key beside a store without a state shows that the store was lost.
+fn note_loss(config: &Config, store: &Store, found: &logmesh_store::Recovered) -> Result<(), RunError> {
+    let (saved, has) = (store.setting(STATE_KEY), |name| config.own.data.join(name).exists());
+    let is_unlisted = match found.has_lost_data {
+        true => !found.is_witnessed || Held::is_witnessed(store),
+        // Members notice the new store of a forwarder.
+        false if matches!(saved, Ok(None)) => !config.is_forwarder(),
+        false => return Ok(()),
+    };
+    let is_unknown = is_unlisted && has(KEY_FILE) && !has(HANDED_OVER_FILE);
+    if is_unknown {
+        tracing::warn!("{EMPTIED}");
+    }
+    let state = Recovered::state_after_loss(&saved.ok().flatten().unwrap_or_default(), found.lost.clone(), is_unknown);
+    store.put_setting(STATE_KEY, &state).map_err(|error| RunError::Read(error.to_string()))?;
+    store.forget_loss().map_err(|error| RunError::Read(error.to_string()))
 }
 
 fn past(recovered: &Recovered, contacts: &Contacts, node: NodeId) -> Past {
@@ -112,6 +132,8 @@ fn extent_of(segment: SegmentId, seqs: std::ops::Range<u32>) -> ExtentId {
 
 /// The name of the file in the data directory that holds the node's identity.
 pub(super) const KEY_FILE: &str = "node.key";
+/// Exists from a clean stop until the next start.
+const HANDED_OVER_FILE: &str = "node.stopped";
 
 #[cfg(test)]
 mod tests {

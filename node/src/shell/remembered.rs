@@ -6,6 +6,7 @@ use std::io::Write;
 use std::path::Path;
 
 use bytes::Bytes;
+use logmesh_intake::Held;
 use logmesh_protocol::policy::{PolicyTable, SHARDS};
 use logmesh_protocol::replica::{Persistent, Recovered};
 use logmesh_runtime::shared_settings::SETTINGS_KEY;
@@ -138,8 +139,9 @@ fn file_of(what: Persistent) -> String {
     format!("{}.damaged", key_of(what))
 }
 
-/// The beginnings of the keys that a node without peers cannot get back, and whose loss would reveal or delete logs.
-pub(super) const VITAL_PREFIXES: &[&str] = &[DELETIONS_KEY, EXPIRY_KEY, SETTINGS_KEY, CLASSES_KEY, POLICIES_PREFIX];
+/// The beginnings of the keys that a node without peers cannot get back, and whose loss would reveal or delete logs, or hide a loss.
+pub(super) const VITAL_PREFIXES: &[&str] =
+    &[DELETIONS_KEY, EXPIRY_KEY, SETTINGS_KEY, CLASSES_KEY, POLICIES_PREFIX, Held::WITNESS_KEY];
 const CLASSES_KEY: &str = "classes";
 /// The number of a shard follows.
 const POLICIES_PREFIX: &str = "policies-";

@@ -11,7 +11,7 @@ use std::time::Duration;
 use self::saved::{Common, Marks};
 pub use self::saved::{LOST_KEY, SETTINGS_PREFIX};
 use super::checkpoint::{Batches, Checkpoint};
-use super::message::{Inquiry, Report};
+use super::message::{DATED_AHEAD, Inquiry, Report};
 use super::receipts::INQUIRIES_MAX;
 use super::row::hull;
 use crate::segment::SegmentId;
@@ -269,6 +269,11 @@ impl Outbox {
     pub fn note_loss(&mut self, range: TimeRange, batches: u64) {
         (self.lost, self.common.lost) = (self.lost + batches, Some(hull(range, self.common.lost)));
         self.unsaved.get_or_insert_default();
+    }
+
+    /// Notes that records of any time before `now` may never reach members.
+    pub fn note_unknown_loss(&mut self, now: Timestamp) {
+        self.note_loss(TimeRange { start: Timestamp::default(), end: now.saturating_add(DATED_AHEAD) }, 1);
     }
 
     fn open(&self) -> impl Iterator<Item = (&SegmentId, &Segment)> {

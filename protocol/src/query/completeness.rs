@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::doubt::{Claim, Doubt};
-use super::plan::{Known, Standing};
+use super::plan::{Known, Standing, SurveyAnswer};
 use crate::id::NodeId;
 use crate::member::MemberRow;
 use crate::time::Timestamp;
@@ -256,6 +256,8 @@ pub enum Reason {
     GivenUp,
     /// The node knows different delete requests than the coordinator. They will exchange them within moments.
     OtherDeletions,
+    /// The node has lost records, and cannot tell which.
+    LostStore,
 }
 
 impl fmt::Display for MissingFrom {
@@ -270,6 +272,11 @@ impl fmt::Display for MissingFrom {
             Reason::OtherDeletions => {
                 return write!(f, "node {node} knows different delete requests; query again in a moment");
             }
+            Reason::LostStore => write!(
+                f,
+                "node {node} has lost its store or a part of it, and may have had records that no other node has; restore a \
+                 backup if you have one, and then run `logmesh forget --damaged` on that node"
+            )?,
             Reason::Unreadable => write!(f, "no intact copy was found of some batches from node {node}")?,
             Reason::GivenUp => write!(
                 f,
@@ -309,9 +316,10 @@ pub(super) fn judge(known: &Known<'_>, missing: &BTreeMap<NodeId, u64>) -> Compl
         let included_until = if is_covered { heads_at(known, *node) } else { None };
         completeness.push(MissingFrom { node: *node, reason: *reason, included_until, at_least_batches });
     }
-    for (node, _) in known.answers().filter(|(_, answer)| answer.members != known.table.digest()) {
-        let (reason, included_until) = (Reason::OtherMembers, None);
-        completeness.push(MissingFrom { node, reason, included_until, at_least_batches: 0 });
+    for (node, answer) in known.answers().filter(|(_, answer)| answer.members != known.table.digest()) {
+        let has_loss = answer.members == SurveyAnswer::UNKNOWN_LOSS;
+        let reason = if has_loss { Reason::LostStore } else { Reason::OtherMembers };
+        completeness.push(MissingFrom { node, reason, included_until: None, at_least_batches: 0 });
     }
     for (node, batches) in missing.iter().filter(|(node, _)| !absent.contains_key(node)) {
         let (reason, included_until) = (Reason::Unreadable, None);

@@ -46,6 +46,9 @@ pub struct SurveyAnswer {
 }
 
 impl SurveyAnswer {
+    /// Replaces [`SurveyAnswer::members`] if the node [has an unknown loss](crate::replica::Replica::has_unknown_loss).
+    pub(crate) const UNKNOWN_LOSS: [u8; 16] = *b"unknown loss    ";
+
     /// Names the node's present journal, the only one that an old copy of its disk cannot have shortened. To coordinators of
     /// all releases, the node is then impaired.
     pub(crate) fn name_journal(&mut self, journal: JournalId) {
@@ -222,6 +225,7 @@ fn named_journal(batches: &BTreeMap<SegmentId, SeqSet>) -> Option<JournalId> {
 ///   shown them since that start that it has their batches. Its new row tells them of the start. It refuses a scan that was planned
 ///   before that start.
 /// - If M starts from a disk that is older than the stop of N, it withdraws the excuse of N (`replica/on_rollback.rs`).
+/// - A node that has lost its store says so until an operator accepts the loss (`replica/on_loss.rs`).
 /// - Quarantined batches are reported as damaged, also after restarts, until they are repaired or expire.
 /// - Operators forget only nodes that are down. A node that is merely cut off continues to acknowledge records, so one that
 ///   the mesh gives up by itself stays expected.

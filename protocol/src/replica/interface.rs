@@ -197,7 +197,7 @@ pub enum Input {
     Configure(MeshSettings),
     /// An operator removes a lost member.
     Forget(NodeId),
-    /// An operator gives up the [lost batches](super::Replica::lost) of this node.
+    /// An operator gives up the [lost batches](super::Replica::lost) of this node, and accepts an unknown loss.
     AcceptLoss,
     /// The operator wants this node to take over the place of a lost node.
     Replace(NodeId),

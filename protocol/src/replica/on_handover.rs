@@ -52,7 +52,7 @@ impl Replica {
         }
         asks.send(scope!(self), Intent::Drop);
         self.handover.progress.note(self.context.now.instant, waiting, steps);
-        if is_leaving && is_handed_over {
+        if is_leaving && is_handed_over && !self.has_unknown_loss() {
             // The mark tells the other nodes that segments may have lost a copy.
             let may_have_skipped =
                 self.members.places().iter().any(|it| self.members.is_long_away(&self.context, it.node));
@@ -133,6 +133,8 @@ impl Replica {
 
     /// Tells whether everything that this node wrote before its present start has all its copies.
     pub(super) fn is_settled(&self) -> bool {
-        self.rounds.knows_earlier_journals(&self.members) && self.facts().placed().all(|(_, it)| !it.has_unsettled)
+        !self.has_unknown_loss()
+            && self.rounds.knows_earlier_journals(&self.members)
+            && self.facts().placed().all(|(_, it)| !it.has_unsettled)
     }
 }

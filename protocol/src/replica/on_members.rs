@@ -191,7 +191,7 @@ impl Replica {
     }
 
     fn is_damaged(&self) -> bool {
-        self.segments.quarantined().next().is_some()
+        self.segments.quarantined().next().is_some() || self.has_unknown_loss()
     }
 
     fn announcement(&self) -> Announcement {

@@ -175,6 +175,9 @@ impl Replica {
     /// Records in this node's row of the member table which query answers are complete without this node. From now on,
     /// the node's data does not change.
     fn tell(&mut self, change: impl FnOnce(&mut MemberRow)) {
+        if self.has_unknown_loss() {
+            return self.end_stop(false);
+        }
         self.change_mine(change);
         if self.members.mine().relies_on_takers() {
             self.name_takers();

@@ -230,20 +230,6 @@ impl Replica {
         seek_quarantined(scope!(self));
     }
 
-    /// Returns the batches that damage has taken from this node, and that it has not got again.
-    pub fn lost(&self) -> BTreeMap<SegmentId, SeqSet> {
-        let lost = self.segments.quarantined().map(|(id, seqs)| (id, seqs.difference(&self.segments.held(&id))));
-        lost.filter(|(_, seqs)| !seqs.is_empty()).collect()
-    }
-
-    pub(super) fn accept_loss(&mut self) {
-        for (id, seqs) in self.lost() {
-            let segment = self.segments.find_mut(&id).expect("it has lost batches");
-            segment.quarantined = segment.quarantined.difference(&seqs);
-        }
-        self.persist_state();
-    }
-
     pub(super) fn on_dropped(&mut self, id: SegmentId, is_gone: bool) {
         self.erasures.on_removed(&self.context, &id);
         self.segments.on_dropped(&self.context, id, is_gone);

@@ -12,7 +12,7 @@ use super::interface::Persistent;
 use super::members::Members;
 use super::saved::Saved;
 use super::segments::Segments;
-use super::state::Kept;
+use super::state::{Kept, UNKNOWN_LOSS};
 use crate::codec;
 use crate::member::MemberRow;
 use crate::segment::SegmentId;
@@ -30,6 +30,8 @@ pub(super) struct Persistence {
     /// Whether something other than the heads of other nodes has changed since the last write.
     is_changed: bool,
     written_at: Option<Instant>,
+    /// See [`Replica::has_unknown_loss`](super::Replica::has_unknown_loss).
+    pub(super) has_unknown_loss: bool,
 }
 
 /// What a durable state has recorded.
@@ -42,8 +44,9 @@ pub(super) struct Recorded {
 }
 
 impl Persistence {
-    pub(super) fn new() -> Self {
-        Self { saved: Saved::default(), writing: None, damaged: BTreeMap::new(), is_changed: true, written_at: None }
+    pub(super) fn new(has_unknown_loss: bool) -> Self {
+        let (saved, damaged) = Default::default();
+        Self { saved, writing: None, damaged, is_changed: true, written_at: None, has_unknown_loss }
     }
 
     pub(super) fn is_writing(&self) -> bool {
@@ -81,11 +84,12 @@ impl Persistence {
             return None;
         }
         (self.is_changed, self.written_at) = (false, Some(context.now.instant));
+        let unknown = self.has_unknown_loss.then(|| SeqSet::from_range(0..1));
         let kept = Kept {
             mine: Some(members.mine()),
             table: members.table(),
             heads: members.heads_to_keep(context),
-            quarantined: segments.quarantined().collect(),
+            quarantined: unknown.iter().map(|seqs| (UNKNOWN_LOSS, seqs)).chain(segments.quarantined()).collect(),
             is_unheard: !members.is_known(),
         };
         let bytes = kept.encode();

@@ -15,10 +15,10 @@ use super::scrub::Scrub;
 use super::share::Share;
 use crate::codec::{self, DecodeError};
 use crate::deletion::DeletionTable;
-use crate::id::NodeId;
+use crate::id::{Boot, JournalId, NodeId};
 use crate::member::{MemberRow, MemberTable};
 use crate::policy::PolicyTable;
-use crate::segment::SegmentId;
+use crate::segment::{SegmentId, Window};
 use crate::seq_set::SeqSet;
 use crate::time::Timestamp;
 
@@ -86,18 +86,20 @@ impl Recovered {
         State::decode(state).is_ok_and(|state| state.mine.is_some() && state.rows.len() <= 1)
     }
 
-    /// Returns the saved state of a node whose store has lost data, such as these batches. The node claims nothing any more.
-    /// The batches count as quarantined, so it seeks them, and answers that lack them are incomplete.
-    pub fn state_after_loss(state: &[u8], mut lost: BTreeMap<SegmentId, SeqSet>) -> Vec<u8> {
+    /// Returns the saved state of a node whose store is empty or has lost data, such as these batches. The node claims nothing
+    /// any more. The batches count as quarantined, so it seeks them, and answers that lack them are incomplete. `is_unknown`
+    /// tells whether the store [may have lost further records](super::Replica::has_unknown_loss).
+    pub fn state_after_loss(state: &[u8], mut lost: BTreeMap<SegmentId, SeqSet>, is_unknown: bool) -> Vec<u8> {
         for (segment, seqs) in State::decode(state).unwrap_or_default().quarantined {
             let all = lost.entry(segment).or_default();
             *all = all.union(&seqs);
         }
-        if lost.is_empty() {
-            return Vec::new();
+        let left_out = lost.len().saturating_sub(LOST_SEGMENTS_MAX);
+        let mut lost = BTreeMap::from_iter(lost.into_iter().skip(left_out));
+        if is_unknown || left_out > 0 {
+            lost.insert(UNKNOWN_LOSS, SeqSet::from_range(0..1));
         }
-        let newest = lost.iter().skip(lost.len().saturating_sub(LOST_SEGMENTS_MAX));
-        let quarantined = newest.map(|(segment, seqs)| (*segment, seqs)).collect();
+        let quarantined = lost.iter().map(|(segment, seqs)| (*segment, seqs)).collect();
         Kept { mine: None, table: &MemberTable::new(), heads: Vec::new(), quarantined, is_unheard: false }.encode()
     }
 
@@ -137,15 +139,19 @@ impl State {
     }
 }
 
+/// Stands for an unknown loss among the quarantined batches. Release 0.3.0 takes it for an expired segment.
+pub(super) const UNKNOWN_LOSS: SegmentId = SegmentId {
+    window: Window(0),
+    journal: JournalId { node: NodeId::from_bytes([0; 32]), boot: Boot::from_bytes([0; 16]) },
+    part: 0,
+};
 const VERSION: u8 = 2;
-/// Maximum segments of a loss, so that the state fits into a setting. The oldest ones are left out.
+/// Maximum segments of a loss, so that the state fits into a setting. The oldest ones become an unknown loss.
 const LOST_SEGMENTS_MAX: usize = 100_000;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{Boot, JournalId};
-    use crate::segment::Window;
 
     #[test]
     fn the_bytes_of_version_two_do_not_change() {

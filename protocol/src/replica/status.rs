@@ -103,6 +103,8 @@ pub struct RepairStatus {
     pub damaged_batches: u64,
     /// Number of damaged batches that are not restored yet.
     pub unrestored_batches: u64,
+    /// See [`Replica::has_unknown_loss`].
+    pub has_unknown_loss: bool,
     /// An estimate of what this node still lacks while repair fills it.
     pub refill: Remaining,
     /// How long ago the scrub has read the data.
@@ -275,6 +277,7 @@ impl Replica {
             bytes_received: stats.bytes,
             damaged_batches: stats.damaged,
             unrestored_batches: self.segments.quarantined().map(|(_, seqs)| seqs.len()).sum(),
+            has_unknown_loss: self.has_unknown_loss(),
             refill: self.refill.progress.remaining(now.instant),
             scrub: self.scrub.status(&self.context, &self.segments),
         }
@@ -441,7 +444,11 @@ impl Replica {
     /// Like [`Replica::survey`], with a test for the nodes that scan their own segments.
     pub(crate) fn survey_without(&self, range: &TimeRange, is_excepted: impl Fn(NodeId) -> bool) -> SurveyAnswer {
         // Coordinators of all releases call an answer incomplete if a node has another table.
-        let members = if self.may_be_rolled_back() { [0; 16] } else { self.members.digest() };
+        let members = match () {
+            () if self.has_unknown_loss() => SurveyAnswer::UNKNOWN_LOSS,
+            () if self.may_be_rolled_back() => [0; 16],
+            () => self.members.digest(),
+        };
         let mut answer = SurveyAnswer { members, ..SurveyAnswer::default() };
         // Without the table of deletions, this node could return deleted records. Therefore, it reports all its batches
         // as damaged.

@@ -98,6 +98,24 @@ fn a_host_restarts_after_damage() -> World {
     world
 }
 
+/// A host accepts a record while it is cut off, and returns without its store.
+fn a_host_loses_the_only_copy() -> World {
+    let mut world = World::new(1, 3, &World::fast_config());
+    let steps: [fn(&mut World); 6] = [
+        |world| world.partition(&[0], &[1, 2]),
+        |world| _ = world.append(0, 2),
+        |world| world.inject(&Fault::LoseStore { node: 0 }),
+        |world| world.inject(&Fault::HealAll),
+        |world| world.start(0),
+        |world| _ = world.query(1),
+    ];
+    for step in steps {
+        world.run_for(Duration::from_secs(10));
+        step(&mut world);
+    }
+    world
+}
+
 /// The term of the archive shrinks while a host is down, so its notice period ends long after the objects are gone.
 fn a_host_misses_a_shorter_term() -> World {
     let mut world = with_archive();
@@ -149,11 +167,12 @@ fn define_cold(world: &mut World, archived_hours: u32) {
     world.inject(&Fault::DefineClass { node: 0, name: "cold", terms });
 }
 
-const STORIES: [Story; 6] = [
+const STORIES: [Story; 7] = [
     Story { bug: Bug::QuarantineForgotten, run: a_host_restarts_after_damage },
     Story { bug: Bug::OffloadsUntold, run: a_frozen_host_is_asked },
     Story { bug: Bug::ExpiryUnannounced, run: a_host_misses_a_shorter_term },
     Story { bug: Bug::UncheckedUploaded, run: late_records_cannot_be_erased },
     Story { bug: Bug::RollbackVouched, run: an_origin_is_rolled_back },
     Story { bug: Bug::DamagedCopyConfirmed, run: a_host_with_the_last_intact_copy_leaves },
+    Story { bug: Bug::LostStoreUntold, run: a_host_loses_the_only_copy },
 ];

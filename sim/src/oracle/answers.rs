@@ -53,7 +53,22 @@ impl Batch {
         // Excuse: "no running node has heard that a stopped node relies on this disk"
         let is_unnoticed = self.was_rolled_back && (!answer.knows_takers || self.disks.iter().any(is_passed_on));
         let is_reached = |copy: &DiskCopy| !is_unnoticed || answer.surveyed.contains(&node(copy.disk));
-        is_heard && self.known_copies(answer).any(is_reached)
+        // Excuse: "or an operator has given it up"
+        let is_given_up = self.given_up.contains(&CopyState::Damaged);
+        is_heard && !is_given_up && self.known_copies(answer).any(is_reached)
+    }
+
+    /// Returns whether the last copy was lost with a store, and no answer for its time may be complete.
+    fn is_missed(&self, answer: &Answer<'_>) -> bool {
+        let is_known = |copy: &DiskCopy| {
+            // Excuse: "Several nodes have lost their stores, and have met only each other."
+            answer.remembered.get(&node(copy.disk)).is_some_and(|until| copy.since <= *until)
+        };
+        let mut lost = self.disks.iter().filter(|copy| copy.state != CopyState::Dropped).peekable();
+        let is_wiped = lost.peek().is_some() && lost.all(|copy| copy.state == CopyState::Wiped && is_known(copy));
+        let is_acknowledged = self.acknowledged.is_some_and(|at| at.max(self.heard_at) <= answer.began);
+        // Excuse: "or an operator has given it up"
+        is_wiped && is_acknowledged && self.given_up.is_empty() && !self.was_rolled_back
     }
 
     /// Returns the copies on the hosts that the answering nodes knew. Those that arrived after the query began do not count,
@@ -78,7 +93,12 @@ impl Oracle {
             let nothing = SeqSet::new();
             let found = answer.found.get(segment).unwrap_or(&nothing);
             for (seq, batch) in (0..).zip(&mut record.batches) {
-                let Some(batch) = batch.as_mut().filter(|batch| batch.is_expected()) else { continue };
+                let Some(batch) = batch else { continue };
+                if !batch.is_expected() {
+                    let is_lost = !found.contains(seq) && batch.is_missed(answer);
+                    unsound = unsound.or_else(|| is_lost.then(|| ((*segment, seq), batch.disks.clone())));
+                    continue;
+                }
                 if found.contains(seq) {
                     batch.present.get_or_insert(answer.ended);
                     continue;

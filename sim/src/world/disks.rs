@@ -1,6 +1,9 @@
 //! Changes what disks contain: erases and corrupts them, and replaces them by images.
 
+use std::collections::BTreeMap;
+
 use logmesh_protocol::member::{Mark, MemberRow};
+use logmesh_protocol::replica::{Input, Recovered};
 use rand::RngExt;
 
 use super::{World, node};
@@ -8,9 +11,28 @@ use crate::disk::Disk;
 use crate::oracle::{BatchPosition, CopyState};
 
 impl World {
-    /// Erases a host's disk. The host must be down, and keeps its identity.
+    /// Erases a host's disk, and accepts the loss. The host must be down, and keeps its identity.
     pub fn wipe(&mut self, index: u16) {
         self.replace_disk(index, Disk::default(), CopyState::Wiped);
+        self.oracle.on_given_up(node(index));
+    }
+
+    /// Crashes a host, and erases its disk. It notices that at its next start, as `node/src/shell/open.rs` does.
+    pub(super) fn lose_store(&mut self, index: u16) {
+        if self.is_up(index) {
+            self.crash(index);
+        }
+        let is_unknown = self.host(index).starts > 0 && self.stopped.get(&node(index)) != Some(&true);
+        let mut disk = Disk::default();
+        disk.state = Recovered::state_after_loss(&[], BTreeMap::new(), is_unknown).into();
+        self.replace_disk(index, disk, CopyState::Wiped);
+    }
+
+    pub(super) fn accept_loss(&mut self, index: u16) {
+        if self.is_up(index) {
+            self.oracle.on_given_up(node(index));
+            self.send_input(index, Input::AcceptLoss);
+        }
     }
 
     /// Makes an image of a host's disk, which has what a crash would leave.
@@ -27,6 +49,8 @@ impl World {
         }
         self.take_image(index);
         self.replace_disk(index, image, CopyState::RolledBack);
+        // Excuse: "A node has started from an old copy of its disk. No node has other copies"
+        self.oracle.on_given_up(node(index));
         self.oracle.on_rolled_back(node(index), self.hosts[&node(index)].started_at);
     }
 

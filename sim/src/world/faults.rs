@@ -71,6 +71,8 @@ impl World {
                 }
                 self.wipe(node);
             }
+            Fault::LoseStore { node } => self.lose_store(node),
+            Fault::AcceptLoss { node } => self.accept_loss(node),
             Fault::TakeImage { node } => self.take_image(node),
             Fault::SwapImage { node } => self.swap_image(node),
             Fault::CloneDisk { node, from } => self.clone_disk(from, node),

@@ -435,7 +435,8 @@ impl World {
         // If two nodes know different members, each may rely on the other to scan the same segment. The answer then
         // reports `OtherMembers`.
         // Excuse: "`false`: records may be missing."
-        let has_other_members = completeness.missing.iter().any(|missing| missing.reason == Reason::OtherMembers);
+        let hides_table = |reason| [Reason::OtherMembers, Reason::LostStore].contains(&reason);
+        let has_other_members = completeness.missing.iter().any(|missing| hides_table(missing.reason));
         if has_other_members || pending.is_unvouched || pending.found.len() < pending.scans_count {
             return;
         }

@@ -94,6 +94,7 @@ fn a_wiped_node_waits_for_the_rules_again() {
     push(&mesh.client(1), &["pushed"]);
     mesh.nodes[0].restart();
     mesh.nodes[1].wait_ready();
+    mesh.client(1).run("forget --damaged --force");
     assert_eq!(wait_complete(&mesh.client(0)), [redacted("pushed")]);
 }
 

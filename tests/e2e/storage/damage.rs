@@ -21,7 +21,7 @@ fn a_wiped_store_is_filled_again() {
     let all = push_to_all(&mesh);
     mesh.wait_converged(LONG_TIMEOUT);
     let id = mesh.nodes[2].id();
-    mesh.nodes[2].kill9();
+    assert!(mesh.nodes[2].terminate().success());
     fs::remove_dir_all(mesh.nodes[2].plan.data.join("store")).unwrap();
     mesh.nodes[2].restart();
     assert_eq!(mesh.nodes[2].id(), id, "the key still exists");

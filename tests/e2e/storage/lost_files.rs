@@ -91,6 +91,70 @@ fn a_single_node_notices_that_its_whole_store_is_gone() {
 }
 
 #[test]
+fn all_members_report_a_lost_store_until_an_operator_accepts_it() {
+    let (_turn, mut mesh) = (Weight::Light.turn(), Mesh::start(2, &[]));
+    // The first clean stop must not vouch for the second run.
+    assert!(mesh.nodes[1].terminate().success());
+    mesh.nodes[1].restart();
+    mesh.wait_met();
+    mesh.nodes[0].kill9();
+    push(&mesh.client(1), "kept", "its only copy");
+    mesh.nodes[1].kill9();
+    fs::remove_dir_all(mesh.nodes[1].plan.data.join("store")).unwrap();
+    mesh.nodes[0].start();
+    for _ in 0..2 {
+        mesh.nodes[1].restart();
+        mesh.wait_met();
+        for client in [mesh.client(0), mesh.client(1)] {
+            wait_for_warning(&client, "`logmesh forget --damaged` on that node");
+            let is_told = || client.run_expecting(1, "status --check").contains("has lost");
+            eventually(LONG_TIMEOUT, "the status names the loss", || is_told().then_some(()));
+        }
+        assert!(mesh.nodes[1].terminate().success());
+        assert!(!find_all(&mesh.client(0), KEPT).complete);
+    }
+    mesh.nodes[1].restart();
+    mesh.client(1).run("forget --damaged --force");
+    eventually(LONG_TIMEOUT, "answers are complete", || find_all(&mesh.client(0), KEPT).complete.then_some(()));
+}
+
+#[test]
+fn a_new_member_reports_the_loss_of_held_records() {
+    let (_turn, mut mesh) = (Weight::Light.turn(), Mesh::start(1, &[]));
+    assert!(mesh.nodes[0].terminate().success());
+    let mut new = mesh.plan("new").start();
+    new.wait_unready("ever answered");
+    push_lines(&new.client(), "held");
+    new.kill9();
+    remove(&new, ".log");
+    mesh.nodes[0].restart();
+    new.restart();
+    wait_for_warning(&mesh.client(0), "has lost its store or a part of it");
+    new.client().run("forget --damaged --force");
+    eventually(LONG_TIMEOUT, "answers are complete", || find_all(&mesh.client(0), KEPT).complete.then_some(()));
+}
+
+#[test]
+fn members_report_the_held_lines_that_a_new_forwarder_has_lost() {
+    let (_turn, mut mesh) = (Weight::Light.turn(), members(1));
+    let plan = forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({})));
+    mesh.nodes[0].terminate();
+    let mut web = plan.start();
+    eventually(LONG_TIMEOUT, "the forwarder listens", || web.client().get("/live").ok());
+    push_lines(&web.client(), "held");
+    web.kill9();
+    change(&web, ".log", |file, bytes| file.set_len(bytes / 2).unwrap());
+    mesh.nodes[0].restart();
+    web.restart();
+    let warns = || find_all(&mesh.client(0), KEPT).warnings.concat().contains("web may have lost records");
+    eventually(LONG_TIMEOUT, "answers name the loss", || warns().then_some(()));
+    mesh.client(0).run("hosts discard web --yes");
+    eventually(LONG_TIMEOUT, "the loss is given up", || {
+        (!warns() && web.client().try_run("status --check").is_ok()).then_some(())
+    });
+}
+
+#[test]
 fn a_backup_ends_the_loss() {
     let (_turn, mut mesh) = (Weight::Light.turn(), filled_node());
     let (client, backup) = (mesh.client(0), mesh.directory().join("backup").display().to_string());
@@ -155,6 +219,11 @@ fn members_report_the_unsent_lines_that_a_forwarder_has_lost() {
     eventually(LONG_TIMEOUT, "the loss is given up", || {
         (!warns() && web.client().try_run("status --check").is_ok()).then_some(())
     });
+}
+
+fn wait_for_warning(client: &Client, text: &str) {
+    let warns = || Some(find_all(client, KEPT)).filter(|found| found.warnings.concat().contains(text));
+    assert!(!eventually(LONG_TIMEOUT, "answers name the loss", warns).complete);
 }
 
 /// Returns a single node with [`LINES`] lines, a deleted one and a rule, all of them in its write-ahead log.

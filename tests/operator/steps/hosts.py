@@ -91,6 +91,8 @@ def forget(world, node, disk):
 @step(1.5, then="push kill", node=NODES)
 def wipe(world, node):
     restart_with(world, node, lambda node: shutil.rmtree(node.data / "store"))
+    if world.mesh.pick(node).run("forget", "--damaged", "--force").code != 0:
+        raise Stuck("the loss of a store cannot be accepted")
 
 
 @step(3, then="roll_back roll_back clone erase wait", node=NODES, ages=AGES)

@@ -200,6 +200,7 @@ const FOREIGN: &[&str] = &[
     "node.id",
     "node.copied",
     "node.key",
+    "node.stopped",
     "logmesh_moved",
     "logmesh_overflow",
     "shared_key",

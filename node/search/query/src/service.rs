@@ -4,10 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use logmesh_api::explain::Explanation;
-use logmesh_api::problems::EMPTIED;
 use logmesh_logql::Plan;
 use logmesh_protocol::query::{Arrival, Completeness, Doubt, Forwarded};
-use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::limits::{Limit, Limiter};
 use logmesh_runtime::mesh::Join;
 use logmesh_runtime::metrics::Metrics;
@@ -52,7 +50,6 @@ pub struct QueryService {
     pub(super) answers: Answers,
     pub(super) discards: Discards,
     pub(super) horizon: Mutex<Arc<Horizon>>,
-    lost_before: Mutex<Option<Timestamp>>,
 }
 
 /// The result of a query.
@@ -107,23 +104,12 @@ impl QueryService {
             answers: Answers::default(),
             discards: Discards::default(),
             horizon: Mutex::default(),
-            lost_before: Mutex::default(),
         }
     }
 
     /// Sets what answers say about forwarders.
     pub fn set_horizon(&self, horizon: Horizon) {
         *self.horizon.lock() = Arc::new(horizon);
-    }
-
-    /// Sets the time before which any record of this node may be lost.
-    pub fn set_lost_before(&self, time: Option<Timestamp>) {
-        *self.lost_before.lock() = time;
-    }
-
-    /// Returns this time.
-    pub fn lost_before(&self) -> Option<Timestamp> {
-        *self.lost_before.lock()
     }
 
     /// Returns the forwarders that are late for a query now, if there are any.
@@ -202,9 +188,6 @@ impl QueryService {
         name_missing(&mut results.completeness, &self.coordinator.seen.borrow());
         for sentence in self.policies.retention().warnings(&scope.tenants, range) {
             results.completeness.note_doubt(Doubt::Evicted, sentence);
-        }
-        if self.lost_before() > Some(range.start) {
-            results.completeness.note_doubt(Doubt::Member, EMPTIED);
         }
         if uncollected::concerns(&self.policies.table(), &scope.tenants, range) {
             results.completeness.note_doubt(Doubt::Uncollected, UNCOLLECTED);

@@ -110,5 +110,5 @@ pub const DELETE_NOW: &str = "To delete old logs at once, shorten the retention 
 pub const NEARLY_FULL: &str =
     "this node's disk is nearly full, and it cannot move more data to other nodes; add a host or free some space";
 /// The problem of a node that [has lost its store](super::status::Repair::has_lost_store).
-pub const EMPTIED: &str = "this node has lost its store, and cannot tell which records and settings it had; restore a backup if \
-    you have one, and then run `logmesh forget --damaged`";
+pub const EMPTIED: &str = "this node has lost its store or a part of it, and may have had records that no other node has, so answers are \
+    incomplete; restore a backup if you have one, and then run `logmesh forget --damaged`";

@@ -305,6 +305,8 @@ pub struct Member {
     pub owed_bytes: u64,
     /// Whether the member can write to its disk.
     pub disk: DiskState,
+    /// Whether another live member has lost records that neither repair has restored nor an operator has given up.
+    pub has_lost_records: bool,
     /// Whether rules drop nearly all recent records of a tenant on the member.
     pub drops_nearly_all: bool,
     /// `None` if the member has not announced it, or if the client may not read all tenants and streams.
@@ -409,7 +411,7 @@ pub struct Repair {
     pub damaged_batches: u64,
     /// Number of damaged batches that are not restored yet.
     pub unrestored_batches: u64,
-    /// Whether the node has lost an unknown part of its store, and knows of no other copies.
+    /// Whether the node has lost an unknown part of its store, and no operator has accepted that.
     pub has_lost_store: bool,
     /// An estimate of the batches that the node still lacks, while repair fills it.
     pub missing_batches: u64,

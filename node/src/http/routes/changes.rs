@@ -352,7 +352,10 @@ fn members() -> Vec<Route> {
             .about("Gives up a member whose disk is lost, or the damaged batches of this node.")
             .with(&[
                 text("node", "Its name or id. Required without `damaged`.").like("db-1"),
-                flag("damaged", "Gives up the damaged batches that this node has not got again."),
+                flag(
+                    "damaged",
+                    "Accepts the loss of this node's store, or of the damaged batches that it has not got again.",
+                ),
                 flag("force", "Does so even if the member is live, or if an absent one may have the batches."),
             ])
             .gives(json::<Forgotten>()),

@@ -16,7 +16,7 @@ pub(super) struct Forget {
     /// The name or id of the lost node, as shown by `logmesh status`
     #[arg(value_name = "NODE", required_unless_present = "damaged")]
     lost: Option<String>,
-    /// Instead, accept the loss of the damaged batches that no other node has restored, so that answers are complete again
+    /// Instead, accept the loss of this node's store, or of its damaged batches that no other node has restored, so that answers are complete again
     #[arg(long, conflicts_with = "lost")]
     damaged: bool,
     /// Declare the node lost even if it is running, or the batches even if a node is away
@@ -47,7 +47,11 @@ impl Forget {
             )?;
         } else {
             let batches = serde_json::from_slice::<Forgotten>(&answer.body).ok().and_then(|it| it.batches);
-            writeln!(out, "damaged batches that this node has given up: {}", human_count(batches.unwrap_or(0)))?;
+            writeln!(
+                out,
+                "this node's losses are accepted; damaged batches that it has given up: {}",
+                human_count(batches.unwrap_or(0))
+            )?;
         }
         Ok(Exit::Done)
     }

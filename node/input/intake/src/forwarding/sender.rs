@@ -61,6 +61,8 @@ pub struct Sender {
     /// Maximum size of the next request. It shrinks if a member or a proxy refuses a request as too large.
     bytes_max: usize,
     saved_lost: u64,
+    /// Whether the store had an unknown loss at the last look.
+    had_unknown_loss: bool,
     sent_bytes: u64,
     refused_records: u64,
     /// Why members last refused records. It can quote them.
@@ -133,6 +135,7 @@ impl Sender {
             was_behind: false,
             bytes_max: BYTES_MAX,
             saved_lost: outbox.lost().0,
+            had_unknown_loss: false,
             outbox,
             sent_bytes: 0,
             refused_records: 0,
@@ -173,9 +176,12 @@ impl Sender {
         let now = Instant::now();
         self.held = (self.parts.held)();
         self.collected_until = self.collected_until().or(self.collected_until);
-        let found = self.parts.mesh.ask(|replica, _| (replica.holdings(), replica.expired(), replica.lost())).await;
-        let (holdings, expired, lost) = found.ok_or_else(Failure::no_state_machine)?;
+        let found = self.parts.mesh.ask(|it, _| (it.holdings(), it.expired(), it.lost(), it.has_unknown_loss())).await;
+        let (holdings, expired, lost, has_unknown_loss) = found.ok_or_else(Failure::no_state_machine)?;
         self.outbox.give_up(&lost);
+        if !std::mem::replace(&mut self.had_unknown_loss, has_unknown_loss) && has_unknown_loss {
+            self.outbox.note_unknown_loss(Clock::timestamp());
+        }
         self.parts.shared.uncollected.lock().drain(..).for_each(|range| self.outbox.note_loss(range, 1));
         if now >= self.times.aged + NEW_FOR {
             self.outbox.age();
@@ -198,7 +204,7 @@ impl Sender {
             self.parts.mesh.tell(Input::Discard(segment, seqs)).await;
         }
         // Members have these batches, or an operator has given them up there.
-        if !lost.is_empty() && self.outbox.lost().1.is_none() {
+        if (has_unknown_loss || !lost.is_empty()) && self.outbox.lost().1.is_none() {
             self.parts.mesh.tell(Input::AcceptLoss).await;
         }
         // Saving before the next request limits what a crash repeats to the request that the member remembers.

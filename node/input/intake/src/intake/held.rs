@@ -18,10 +18,10 @@ use logmesh_protocol::varint::{put_bytes, take_bytes};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::jobs::{Failure, Outcome};
 use logmesh_runtime::mesh::Refusal;
-use logmesh_store::{Commit, CommitError, Store};
+use logmesh_store::{Commit, CommitError, Store, WriteError};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{RwLock, RwLockReadGuard, oneshot, watch};
+use tokio::sync::{OnceCell, RwLock, RwLockReadGuard, oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -40,6 +40,8 @@ pub struct Held {
     queue: Mutex<Result<Queue, Failure>>,
     /// Each delivery that is being held has a read lock.
     holding: RwLock<()>,
+    /// Set when the store has [`Held::WITNESS_KEY`].
+    witnessed: OnceCell<()>,
     /// Until when deliveries wait for the rules instead of being held.
     wait_until: Instant,
 }
@@ -77,6 +79,9 @@ struct Part {
 }
 
 impl Held {
+    /// The setting that exists from before the first held record until the release. It needs a copy outside the database.
+    pub const WITNESS_KEY: &str = "holding";
+
     /// Returns `None` unless the node `is_new`, or an earlier run has ended before the release. Deliveries wait for the rules
     /// for `wait`. Blocks.
     pub fn open(store: &Store, is_new: bool, wait: Duration) -> Option<Self> {
@@ -96,6 +101,7 @@ impl Held {
             has_records: watch::Sender::new(queue != Ok(Queue::default())),
             queue: Mutex::new(queue),
             holding: RwLock::default(),
+            witnessed: OnceCell::new(),
             wait_until: Instant::now() + wait,
         })
     }
@@ -105,11 +111,29 @@ impl Held {
         Self::open(store, false, Duration::ZERO).is_some_and(|held| *held.has_records.borrow())
     }
 
+    /// Tells whether the store should have held records, even if it has lost them. Blocks.
+    pub fn is_witnessed(store: &Store) -> bool {
+        !matches!(store.setting(Self::WITNESS_KEY), Ok(None))
+    }
+
     /// Returns the approximate number and size of the held chunks. The number is zero only if the node holds nothing.
     pub fn amount(&self) -> Amount {
         let Queue { numbers, bytes } = self.queue.lock().clone().unwrap_or_default();
         let amount = Amount { batches: 1.max(numbers.end - numbers.start), bytes };
         if *self.has_records.borrow() { amount } else { Amount::default() }
+    }
+
+    /// Notes outside the database that it holds records.
+    async fn witness(&self, store: &Store) -> Result<(), IntakeError> {
+        let noted = self.witnessed.get_or_try_init(|| async {
+            let writer = store.clone();
+            match spawn_blocking(move || writer.put_setting(Self::WITNESS_KEY, &[VERSION])).await {
+                Ok(Ok(())) => Ok(()),
+                Ok(Err(WriteError::DiskFull)) => Err(IntakeError::of_refusal(Refusal::DiskFull, &store.disk())),
+                Ok(Err(_)) | Err(_) => Err(IntakeError::of_refusal(Refusal::Store, &store.disk())),
+            }
+        });
+        noted.await.copied()
     }
 
     /// Queues one atomic write of chunks and positions, and returns the size of the chunks. The lock keeps the writes in the
@@ -181,6 +205,9 @@ impl Intake {
         if !admitted.delivery.is_answered && !accepted.rejected.is_empty() {
             accepted.rejected.first = vec![WITHHELD.to_owned()];
         }
+        if !accepted.groups.is_empty() {
+            holding.held.witness(&self.store).await?;
+        }
         let (written, bytes) = holding.held.write(&self.store, &admitted, &mut accepted)?;
         let refused = |refusal| {
             holding.held.queue.lock().iter_mut().for_each(|queue| queue.bytes -= bytes);
@@ -224,6 +251,10 @@ impl Intake {
             let store = self.store.clone();
             spawn_blocking(move || store.purge_settings()).await?.map_err(failed)?;
         }
+        let store = self.store.clone();
+        let forget =
+            move || if Held::is_witnessed(&store) { store.put_setting(Held::WITNESS_KEY, &[]) } else { Ok(()) };
+        spawn_blocking(forget).await?.map_err(failed)?;
         let store = self.store.clone();
         // If this fails, the next start only waits for the rules again.
         _ = spawn_blocking(move || store.put_setting(QUEUE_KEY, &[])).await?;

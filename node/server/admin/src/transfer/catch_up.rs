@@ -154,7 +154,8 @@ async fn add_held(services: &Services, held: &mut Held) -> Result<(), Obstacle> 
         return Err(waiting("too many nodes are away to tell which records only the archive has"));
     }
     let (sources, completeness) = sources(services).await.map_err(|error| waiting(&error.to_string()))?;
-    if completeness.unjoined.is_some() || completeness.missing.iter().any(|it| it.reason != Reason::Unreadable) {
+    let has_answered = |reason| [Reason::Unreadable, Reason::LostStore].contains(&reason);
+    if completeness.unjoined.is_some() || !completeness.missing.iter().all(|it| has_answered(it.reason)) {
         return Err(waiting(&completeness.warnings().join("; ")));
     }
     for (id, sources) in sources {

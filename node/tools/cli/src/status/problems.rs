@@ -158,6 +158,9 @@ fn add_member(problems: &mut Problems, member: &Member) {
         // Refused members are reported separately.
         MemberState::Refused | MemberState::Departed | MemberState::Other(_) => {}
     }
+    if member.has_lost_records {
+        problems.push(Topic::Disk, format!("{name} has lost records; `logmesh status` on that node says what to do"));
+    }
     if member.owed_batches > 0 {
         let (batches, bytes) = (human_count(member.owed_batches), human_bytes(member.owed_bytes));
         problems.push(Topic::Copies, format!("{batches} batches ({bytes}) are still to be copied to {name}"));

@@ -1,0 +1,64 @@
+//! Nodes that lose their whole store.
+
+use logmesh_protocol::replica::Input;
+use logmesh_sim::spec::Fault;
+use logmesh_sim::world::{World, node};
+
+use super::{assert_promises_kept, left, mesh, replica, restart, secs, write};
+
+#[test]
+fn no_answer_is_complete_after_a_lost_store_until_an_operator_accepts_it() {
+    let mut world = after_a_loss();
+    assert_eq!(complete_count(&mut world), 0);
+    restart(&mut world, 0);
+    assert_eq!(complete_count(&mut world), 0);
+    assert_eq!(replica(&world, 1).heads_of(node(0)).at, None, "no warning names a time");
+    world.inject(&Fault::AcceptLoss { node: 0 });
+    assert_eq!(complete_count(&mut world), 4);
+    restart(&mut world, 0);
+    assert_eq!(complete_count(&mut world), 4);
+    assert_promises_kept(world);
+}
+
+#[test]
+fn a_node_with_a_lost_store_neither_stops_cleanly_nor_leaves() {
+    let mut world = after_a_loss();
+    world.send_input(0, Input::Stop);
+    assert!(complete_count(&mut world) == 0 && !world.is_up(0));
+    world.start(0);
+    world.inject(&Fault::Leave { node: 0 });
+    assert!(complete_count(&mut world) == 0 && !left(&world, 0));
+    world.inject(&Fault::AcceptLoss { node: 0 });
+    assert!(complete_count(&mut world) == 4 && left(&world, 0));
+    assert_promises_kept(world);
+}
+
+#[test]
+fn a_store_can_be_replaced_after_a_clean_stop() {
+    let mut world = mesh(4);
+    write(&mut world, &[0, 1], 10);
+    world.send_input(0, Input::Stop);
+    world.run_for(secs(10));
+    world.inject(&Fault::LoseStore { node: 0 });
+    world.start(0);
+    assert_eq!(complete_count(&mut world), 4);
+    assert_promises_kept(world);
+}
+
+/// Returns four nodes. The first has accepted records while it was cut off, and has returned without its store.
+fn after_a_loss() -> World {
+    let mut world = mesh(4);
+    world.partition(&[0], &[1, 2, 3]);
+    write(&mut world, &[0], 5);
+    world.inject(&Fault::LoseStore { node: 0 });
+    world.network.heal();
+    world.start(0);
+    world.run_for(secs(10));
+    world
+}
+
+/// Waits, and returns the number of nodes whose answers are complete.
+fn complete_count(world: &mut World) -> usize {
+    world.run_for(secs(30));
+    (0..4).filter(|index| world.query(*index)).count()
+}
