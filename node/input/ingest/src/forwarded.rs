@@ -29,8 +29,20 @@ pub fn describe(batch: &[u8]) -> Result<(&str, u64), BodyError> {
 pub struct Rejections {
     /// Their indexes, except for those that have expired.
     pub records: SeqSet,
+    /// The indexes of those that are older than their retention.
+    pub expired: SeqSet,
     /// Number of all records of the batch.
     pub of: u32,
+}
+
+/// Adds the records that their retention classes have rejected after [`decode`].
+pub fn add_late(all: &mut [Rejections], accepted: &Accepted) {
+    let mut first = 0;
+    for rejections in all {
+        let end = first + u64::from(rejections.of);
+        let late = accepted.rejected.late.range(first..end).map(|number| (number - first) as u32);
+        (rejections.expired, first) = (rejections.expired.union(&late.collect()), end);
+    }
 }
 
 /// Decodes uncompressed batches. Every stream gets the labels `stamps`, which count for no limit. Another value of such a
@@ -48,7 +60,7 @@ pub fn decode(
         chunks_bytes_max: limits.chunks_bytes_max.min(CHUNKS_BYTES_MAX),
         ..limits.clone()
     };
-    let collector = RecordCollector::new(&limits, now).expecting(batches.iter().map(Vec::len).sum());
+    let collector = RecordCollector::new(&limits, now).numbered().expecting(batches.iter().map(Vec::len).sum());
     // The forwarder has already added `service_name`.
     let with_service = Limits { label_names_max: limits.label_names_max + 1, ..limits.clone() };
     let mut decoder = Decoder { collector, metadata: Metadata::new(&limits), stamps, with_service, expired };
@@ -99,8 +111,10 @@ impl<'a> Decoder<'a> {
             let line = str::from_utf8(record.line).map_err(malformed)?;
             let before = self.collector.rejected().count;
             self.collector.push(*stream, record.timestamp.as_nanos(), &self.metadata, line)?;
-            if self.collector.rejected().count > before && record.timestamp >= self.expired {
-                rejections.records.insert(rejections.of);
+            if self.collector.rejected().count > before {
+                let set =
+                    if record.timestamp < self.expired { &mut rejections.expired } else { &mut rejections.records };
+                set.insert(rejections.of);
             }
             rejections.of += 1;
         }

@@ -37,6 +37,8 @@ pub struct Answer {
     pub retry_after_seconds: u64,
     /// Number of records that the member refuses.
     pub refused: u64,
+    /// Number of records that the member has given up, because they are older than their retention.
+    pub expired: u64,
     /// The reason for `later` or `refused`.
     pub reason: Option<String>,
     /// The tenants with refused records, each with a reason that quotes no record.

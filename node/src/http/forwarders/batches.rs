@@ -16,6 +16,7 @@ use logmesh_intake::{Delivery, IntakeError, Known, Stored, run_decoder};
 use logmesh_logql::QueryParams;
 use logmesh_protocol::batch::BATCH_BYTES_MAX;
 use logmesh_protocol::forwarding::{Report, Row};
+use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_query::{QueryError, Scope};
 use logmesh_runtime::budget::Share;
@@ -143,7 +144,7 @@ impl Turn {
         let unpacked = batches.iter().map(Vec::len).sum::<usize>();
         outcome.has_one_copy |= known.is_some();
         let stored = self.push(tenant, batches, known, decoded.clone()).await;
-        let Decoded { bytes, rejections } = std::mem::take(&mut *decoded.lock());
+        let Decoded { bytes, mut rejections } = std::mem::take(&mut *decoded.lock());
         // Stamped labels can make the records much larger than the batches.
         self.spent += bytes.saturating_sub(unpacked) as u64;
         let error = match stored {
@@ -154,7 +155,9 @@ impl Turn {
                 outcome.has_one_copy |= copies < 2;
                 // Records may only seem expired while the clock of this member is in doubt.
                 let Some(postponed) = postponed.filter(|_| accepted.rejected.untimely.latest_old.is_some()) else {
-                    let whole = outcome.on_stored(&parts, rejections, &accepted);
+                    forwarded::add_late(&mut rejections, &accepted);
+                    let may_return = !accepted.rejected.is_empty() && self.may_keep_longer().await;
+                    let whole = outcome.on_stored(&parts, rejections, &accepted, may_return);
                     self.app.forwarders.roster.lock().table.on_stored(&self.identity.claims.id, whole);
                     return Ok(());
                 };
@@ -203,6 +206,14 @@ impl Turn {
             known.unwrap_or_default().remove_from(&mut accepted, limits).map(|()| accepted)
         };
         self.app.intake.store(admitted, decode).await
+    }
+
+    /// Tells whether an operator can still undo a shorter retention.
+    async fn may_keep_longer(&self) -> bool {
+        let is_pending = |replica: &Replica, _| {
+            replica.retention_status().shorter.is_some() || replica.classes().iter().any(|it| it.pending.is_some())
+        };
+        self.app.mesh.ask(is_pending).await != Some(false)
     }
 
     fn change_row(&self, change: impl FnOnce(&mut Row)) {

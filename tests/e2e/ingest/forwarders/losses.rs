@@ -115,6 +115,28 @@ fn the_retention_of_the_mesh_governs_unsent_records_and_the_own_one_confirmed_co
 }
 
 #[test]
+fn a_forwarder_learns_of_records_that_are_too_old_for_their_class_and_keeps_them_while_that_can_be_undone() {
+    let (_turn, mesh) = (Weight::Light.turn(), members(1));
+    let keep = |term: &str| mesh.client(0).run(&["retention", "set", "short", "--keep", term, "--yes"]);
+    keep("10d");
+    mesh.client(0).run(&["retention", "assign", "short", "--selector", APP, "--yes"]);
+    let mut web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
+    let old = |days: u64| Record { at: now_nanos() - days * DAY, line: format!("{days} days old") };
+    Protocol::LokiJson.push_well(&web.client(), "shop", &[20, 2].map(old));
+    let delivery = wait_confirmed(&web);
+    assert_eq!((&delivery["refused_records"], &delivery["problems"]), (&json!(1), &json!([])));
+
+    keep("1d");
+    Protocol::LokiJson.push_well(&web.client(), "shop", &[0, 5].map(old));
+    wait_reported(&mesh, "web", "their retention");
+    keep("10d");
+    web.terminate();
+    web.restart();
+    wait_confirmed(&web);
+    wait_stored(&mesh.client(0), 3);
+}
+
+#[test]
 fn after_a_restore_forwarders_send_what_the_backup_lacks_once_an_operator_agrees() {
     let (_turn, mut mesh) = (Weight::Light.turn(), members(1));
     let web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));

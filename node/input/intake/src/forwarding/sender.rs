@@ -322,6 +322,10 @@ impl Sender {
         if self.outbox.handle_reply(self.clock.now(), &request.sent, &reply) {
             self.refused_records = self.refused_records.saturating_add(answer.refused);
         }
+        if answer.expired > 0 {
+            warn!(records = answer.expired, "members do not store records that are older than their retention");
+            self.refused_records = self.refused_records.saturating_add(answer.expired);
+        }
         self.note_refusals(&answer, reason);
         self.session.on_answer(&mut answer, !request.sent.is_empty() || self.outbox.due().is_empty());
         self.sent_bytes += request.bytes as u64;

@@ -17,6 +17,7 @@ pub(in crate::http) struct Outcome {
     /// Number of refused records.
     pub(super) refused: u64,
     taken: u64,
+    expired: u64,
     refusals: BTreeMap<u32, Refusal>,
     /// The indexes of the batches that time will let in, and their refused records.
     early: Vec<(usize, u64)>,
@@ -38,11 +39,22 @@ pub(super) struct Part {
 }
 
 impl Outcome {
-    /// Notes batches that have passed the intake. Returns the hashes of those without refused records.
-    pub(super) fn on_stored(&mut self, parts: &[Part], rejections: Vec<Rejections>, accepted: &Accepted) -> Vec<u128> {
+    /// Notes batches that have passed the intake. Returns the hashes of those without refused records. Expired records
+    /// are given up, unless their retention `may_return` to a longer term.
+    pub(super) fn on_stored(
+        &mut self,
+        parts: &[Part],
+        rejections: Vec<Rejections>,
+        accepted: &Accepted,
+        may_return: bool,
+    ) -> Vec<u128> {
         let (mut whole, rejected) = (Vec::new(), &accepted.rejected);
         self.taken += accepted.record_count;
-        for (part, Rejections { records, of }) in parts.iter().zip(rejections) {
+        for (part, Rejections { mut records, expired, of }) in parts.iter().zip(rejections) {
+            match may_return {
+                true => records = records.union(&expired),
+                false => self.expired += expired.len(),
+            }
             let count = records.len();
             let Some(refusal) = Refusal::of(records, of) else {
                 whole.push(part.hash);
@@ -50,7 +62,13 @@ impl Outcome {
             };
             self.early.extend(rejected.untimely.has_future.then_some((part.index, count)));
             self.reason.get_or_insert_with(|| rejected.first.join("; "));
-            self.add(part, refusal, count, format!("beyond {}", Vec::from_iter(rejected.limits.clone()).join(", ")));
+            let limits = Vec::from_iter(rejected.limits.clone()).join(", ");
+            self.add(
+                part,
+                refusal,
+                count,
+                format!("beyond {}", if limits.is_empty() { "their retention" } else { &limits }),
+            );
         }
         whole
     }
@@ -82,10 +100,10 @@ impl Outcome {
 
     /// Completes an answer.
     pub(in crate::http) fn add_to(self, answer: Answer, time: Option<Timestamp>) -> Answer {
-        let Self { refused, taken, refusals, causes, later, retry_after, reason, .. } = self;
+        let Self { refused, expired, taken, refusals, causes, later, retry_after, reason, .. } = self;
         let details = answer.details.map(|details| Details { records: taken, taken: time, refusals, ..details });
         let retry_after_seconds = retry_after.as_secs_f64().ceil() as u64;
-        Answer { later, retry_after_seconds, refused, reason, causes, details, ..answer }
+        Answer { later, retry_after_seconds, refused, expired, reason, causes, details, ..answer }
     }
 
     fn add(&mut self, part: &Part, refusal: Refusal, records: u64, cause: String) {
