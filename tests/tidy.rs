@@ -427,7 +427,7 @@ const RUNTIME_MODULES: Uses = &[
     ("snapshot", &[]),
     ("user_work", &[]),
     ("tls", &["jobs"]),
-    ("metrics", &["jobs"]),
+    ("metrics", &["clock", "jobs"]),
     ("announce", &["facts"]),
     ("mesh", &["budget"]),
     ("policies", &["mesh"]),

@@ -109,7 +109,7 @@ async fn supervise(mut node: Running, stop: impl Future<Output = ()>) -> Result<
     app.jobs.restart_now();
     let (.., is_collected) =
         tokio::join!(node.listeners.drain(), app.alerts.duties.stop(), node.collection.finish(&app));
-    node.audit.finish().await;
+    tokio::join!(node.audit.finish(), app.metrics.listeners.save(&app.store));
     app.state.send_replace(NodeState::Stopping);
     app.mesh.tell(Input::Stop).await;
     // The state machine has its own timeout. This one applies if the state machine is blocked.

@@ -1,5 +1,7 @@
 //! Collects the state of a node and its mesh, for `logmesh status`.
 
+use std::time::Duration;
+
 use logmesh_access::{Grant, Right, StoredToken, TOKEN_ROWS};
 use logmesh_alerts::silences;
 use logmesh_api::archive::Archive;
@@ -11,6 +13,7 @@ use logmesh_api::status::{
 use logmesh_intake::rules::idle;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{BalanceStatus, ClockStatus, RepairStatus, Replica, RetentionStatus};
+use logmesh_protocol::time::TimeRange;
 use logmesh_protocol::version::Versions;
 use logmesh_query::locked_out::LockedOut;
 use logmesh_runtime::announce::PeerRefusal;
@@ -202,11 +205,12 @@ fn cut_records(app: &App) -> Vec<CutRecords> {
 }
 
 fn socket_drops(app: &App) -> Vec<SocketDrops> {
-    let rows = app.metrics.listeners.drops().into_iter().map(|(protocol, reason, count, last)| SocketDrops {
-        protocol: protocol.to_owned(),
-        reason: reason.to_owned(),
+    let rows = app.metrics.listeners.drops().into_iter().map(|((protocol, reason), (count, last))| SocketDrops {
+        protocol: protocol.into_owned(),
+        reason: reason.into_owned(),
         count,
-        last_seconds_ago: last.elapsed().as_secs_f64(),
+        last_seconds_ago: Duration::from_nanos(TimeRange { start: last, end: Clock::timestamp() }.nanos())
+            .as_secs_f64(),
     });
     rows.collect()
 }

@@ -41,6 +41,8 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
             .boxed()
     });
     jobs.spawn("format", app.clone(), |app| tasks::choose_format(app).boxed());
+    app.metrics.listeners.recall(&app.store);
+    jobs.spawn("socket-drops", app.clone(), |app| app.metrics.listeners.keep_saved(&app.store).boxed());
     jobs.spawn("usage", app.clone(), |app| usage::announce(app).boxed());
     jobs.spawn("costs", app.clone(), |app| super::costs::announce(app).boxed());
     jobs.spawn("retention", app.clone(), |app| retention::watch(app).boxed());

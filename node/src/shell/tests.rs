@@ -119,6 +119,7 @@ const JOBS: &[&str] = &[
     "retention",
     "ruler",
     "samples",
+    "socket-drops",
     "summaries",
     "tidy",
     "usage",

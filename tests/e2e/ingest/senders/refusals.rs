@@ -26,6 +26,18 @@ fn equal_lines_of_one_second_survive_a_stop_and_stay_apart() {
 }
 
 #[test]
+fn a_restart_does_not_hide_a_drop_from_the_status() {
+    let _turn = Weight::Light.turn();
+    let (_directory, mut node, address) = start(&["gelf+tcp"], |plan| plan.set("LOGMESH_COPIES", "1"));
+    send_and_wait(address, b"no JSON\0");
+    eventually(LONG_TIMEOUT, "the message is dropped", || (dropped(&node.client(), "malformed") == 1).then_some(()));
+    assert!(node.terminate().success());
+    node.restart();
+    let status = node.client().run_expecting(1, "status --check");
+    assert!(status.contains("a socket has dropped messages: gelf+tcp: malformed (1, "), "{status}");
+}
+
+#[test]
 fn the_status_names_the_setting_for_times_in_doubt() {
     let _turn = Weight::Light.turn();
     let (_directory, node, address) = start(&["syslog+tcp"], |plan| plan.set("LOGMESH_LISTEN_SYSLOG_TIMEZONE", "UTC"));
