@@ -45,6 +45,7 @@ pub(crate) struct App {
     pub(crate) intake: Arc<Intake>,
     pub(crate) state: Arc<watch::Sender<NodeState>>,
     pub(crate) lifecycle: Lifecycle,
+    pub(crate) secrets: watch::Sender<secrets::SavedSecrets>,
     /// Limits the number of tails.
     pub(crate) tails: Arc<Semaphore>,
     /// Passes newly stored batches to tails.

@@ -52,7 +52,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
     drop_rules.retain(|rule| rule.definition.tenant.as_ref().is_none_or(|tenant| grant.covers(tenant)));
     drops.retain(|drops| grant.covers(&drops.tenant));
     let idle_days = |name: &String| Some((name.clone(), idle::days(&app.policies.table(), name, Clock::timestamp())?));
-    let (members_without_secret, older_tokens) = unsafe_past(app, grant).await;
+    let (members_without_secret, older_tokens) = unsafe_past(app, grant);
     let status = Status {
         node: app.node.to_string(),
         name: app.config.own.name.clone(),
@@ -105,10 +105,8 @@ async fn delivery(app: &App, grant: &Grant) -> Option<Forwarding> {
 }
 
 /// Returns the members that may still use a former secret, and the tokens from before the mesh was safe.
-async fn unsafe_past(app: &App, grant: &Grant) -> (Vec<String>, Vec<OlderToken>) {
-    let store = app.store.clone();
-    let saved = tokio::task::spawn_blocking(move || SavedSecrets::read(&store).ok().flatten()).await;
-    let SavedSecrets { members, tokens, .. } = saved.ok().flatten().unwrap_or_default();
+fn unsafe_past(app: &App, grant: &Grant) -> (Vec<String>, Vec<OlderToken>) {
+    let SavedSecrets { members, tokens, .. } = app.secrets.borrow().clone();
     let (waiting, seen) = (&members.unwrap_or_default() - &app.gossip.peers_with_secret(), app.seen.borrow().clone());
     let (table, now) = (app.policies.table(), Clock::timestamp());
     // A stranger could write any row while a member let it join, so the mark alone does not suffice.

@@ -111,6 +111,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
         alerts: super::alerts::assemble(&config, (&policies, &store), &metrics, &queries, history),
         state,
         lifecycle: Lifecycle::default(),
+        secrets: watch::Sender::default(),
         feed,
         usage: watch::Sender::default(),
         services: Arc::new(Services {

@@ -71,6 +71,11 @@ fn an_exposed_or_lost_secret_is_replaced_while_the_mesh_runs() {
         restart(&mut mesh, 0);
         assert_ne!(fs::read(home_file(&mesh)).unwrap(), fs::read(&old).unwrap());
         wait_waiting(&mesh.nodes[0], &json!(["b"]));
+        mesh.client(0).run("set mesh.copies 2 --yes");
+        assert!(mesh.client(0).run_expecting(1, "status --check").contains("may be able to join through b"));
+        eventually(SHORT_TIMEOUT, "nothing else is wrong", || {
+            mesh.client(0).try_run("status --check --upgrading").ok()
+        });
         let seeds = vec![mesh.nodes[0].plan.mesh.to_string()];
         check_locked_out(&mesh, NodePlan { seeds, secret_file: Some(old.clone()), ..plan(&mesh, name) });
         restart(&mut mesh, 1);

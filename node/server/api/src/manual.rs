@@ -36,6 +36,7 @@ topics! {
     Receivers = "guides/receivers",
     Retention = "guides/retention",
     Rules = "guides/troubleshooting#logs-are-missing-after-a-change",
+    Secret = "reference/private-secret#former-secrets",
     Sockets = "reference/protocols#losses-of-sockets",
     Tokens = "guides/tokens",
 }

@@ -21,6 +21,7 @@ use crate::app::{App, SharedApp};
 
 /// Starts the job, unless its work is done.
 pub(in crate::shell) fn start(app: &SharedApp, saved: SavedSecrets) {
+    app.secrets.send_replace(saved.clone());
     if is_open(&saved) {
         app.jobs.spawn("secrets", (app.clone(), saved), |(app, saved)| run(app, saved).boxed());
     }
@@ -31,7 +32,6 @@ fn is_open(saved: &SavedSecrets) -> bool {
 }
 
 async fn run(app: &App, saved: &mut SavedSecrets) -> Outcome {
-    let mut written = None;
     loop {
         let ask = |replica: &Replica, _| {
             let tokens = Vec::from_iter(replica.policies().with_prefix(TOKEN_ROWS).map(|(key, _)| key.to_owned()));
@@ -45,10 +45,10 @@ async fn run(app: &App, saved: &mut SavedSecrets) -> Outcome {
             saved.tokens = tokens.into_iter().collect();
             saved.expects_tokens = !saved.former.is_empty() || !has_all_tokens(app, &table, policies);
         }
-        if written.as_ref() != Some(&*saved) {
+        if *app.secrets.borrow() != *saved {
             let (store, new) = (app.store.clone(), saved.clone());
             tokio::task::spawn_blocking(move || new.write(&store)).await?;
-            written = Some(saved.clone());
+            app.secrets.send_replace(saved.clone());
         }
         if !is_open(saved) {
             return Ok(());

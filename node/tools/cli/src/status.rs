@@ -37,6 +37,9 @@ pub(super) struct Status {
     /// Exit with code 1 if there is any problem
     #[arg(long)]
     check: bool,
+    /// With --check, accept that members lack this node's private secret, as between the steps of an upgrade
+    #[arg(long, requires = "check")]
+    upgrading: bool,
 }
 
 impl Status {
@@ -63,7 +66,8 @@ impl Status {
             out.write_all(show(&mesh, Paint::stdout()).as_bytes())?;
             out.write_all(show_problems(&problems, client.base(), Paint::stdout()).as_bytes())?;
         }
-        Ok(if self.check && !problems.is_empty() { Exit::Failed } else { Exit::Done })
+        let fails = problems.iter().any(|(topic, _)| !(self.upgrading && *topic == Topic::Secret));
+        Ok(if self.check && fails { Exit::Failed } else { Exit::Done })
     }
 }
 

@@ -29,6 +29,7 @@ pub(super) fn problems(mesh: &Mesh) -> Problems {
     problems.add(Topic::Jobs, mesh.jobs.iter().filter_map(super::jobs::problem));
     problems.add(Topic::Collection, mesh.collect.iter().flat_map(shared::collection).map(|it| printable(&it)));
     problems.add(Topic::Sockets, mesh.socket_drops.iter().filter_map(super::sockets::problem));
+    problems.add(Topic::Secret, super::secrets::problem(mesh));
     problems.add(Topic::Kubernetes, mesh.kubernetes_problems.iter().map(|problem| printable(problem)));
     problems.add(Topic::Disk, super::balance::problem(mesh));
     problems.add(Topic::Archive, mesh.archive.iter().flat_map(|archive| &archive.problems).map(|it| printable(it)));
@@ -93,7 +94,8 @@ pub(super) fn is_only_copying(mesh: &Mesh) -> bool {
     let mut copied = mesh.clone();
     (copied.segments.under_copied, copied.repair.missing_batches) = (0, 0);
     copied.members.iter_mut().for_each(|member| member.owed_batches = 0);
-    !problems(mesh).0.is_empty() && problems(&copied).0.is_empty()
+    let has_problems = |mesh| problems(mesh).0.iter().any(|(topic, _)| *topic != Topic::Secret);
+    has_problems(mesh) && !has_problems(&copied)
 }
 
 fn own_problems(mesh: &Mesh) -> Problems {

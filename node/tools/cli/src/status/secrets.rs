@@ -1,22 +1,24 @@
-//! The part of `logmesh status` about what remains of an unsafe past. It is no problem for `--check`, which must succeed
-//! between the steps of an upgrade.
+//! The part of `logmesh status` about what remains of an unsafe past.
 
 use logmesh_api::status::{OlderToken, Status};
 
 use super::super::output::{Colour, Paint, printable};
 
-/// Returns the members that lack the present secret, and the tokens that any user could make.
+/// Returns a sentence if members lack the present secret.
+pub(super) fn problem(mesh: &Status) -> Option<String> {
+    (!mesh.members_without_secret.is_empty()).then(|| {
+        printable(&format!(
+            "not all members have this node's mesh secret, so other users of this host may be able to join through {}. \
+             Upgrade or restart them, and use `--check --upgrading` meanwhile. Give nodes of different users the same \
+             --secret-file. If you do not know one, stop it and run `logmesh forget`",
+            mesh.members_without_secret.join(", ")
+        ))
+    })
+}
+
+/// Returns the tokens that any user could make.
 pub(super) fn show(mesh: &Status, paint: Paint) -> String {
     let mut text = String::new();
-    if !mesh.members_without_secret.is_empty() {
-        let said = format!(
-            "not all members have this node's mesh secret, so other users of this host may be able to join through {}. \
-             Upgrade or restart them. Give nodes of different users the same --secret-file. If you do not know one, stop it \
-             and run `logmesh forget`",
-            mesh.members_without_secret.join(", ")
-        );
-        text.push_str(&format!("secret    {}\n", paint.paint(Colour::Yellow, &printable(&said))));
-    }
     if !mesh.older_tokens.is_empty() {
         let said = "any user of a host may have made these before the mesh was safe. When all members are upgraded, replace \
                     those that you use, and run `logmesh token revoke ID` for each:";
