@@ -11,10 +11,11 @@ use logmesh_collect::{Collected, Cursor, EVENTS_JOB, Events, SourceStatus};
 use logmesh_intake::{Delivery, IntakeError};
 use logmesh_logql::{LogExpr, MatchOp, Matcher, QueryParams, Selector};
 use logmesh_protocol::codec;
-use logmesh_protocol::time::Timestamp;
+use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_query::Scope;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::jobs::Outcome;
+use logmesh_runtime::policies::uncollected;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -110,6 +111,11 @@ impl Reader {
         let (cursor, skipped) = (state.cursor.clone(), state.behind.keys().cloned().collect());
         let step = self.blocking(move |events| events.read(&cursor, &skipped, may_repeat)).await?;
         let step = step.map_err(|error| error.to_string())?;
+        let pause = TimeRange { start: state.read_at, end: Clock::timestamp() };
+        if step.has_expired && Duration::from_nanos(pause.nanos()) > BREAK_MIN {
+            let tenant = (!app.config.collect.namespace_tenants).then(|| tenant_of(app, &step.collected));
+            uncollected::note(&app.policies, app.node, tenant, pause).await.map_err(|error| error.to_string())?;
+        }
         for part in step.collected.into_parts() {
             let tenant = part.namespace.clone();
             let may_skip = app.config.collect.namespace_tenants && state.behind.len() < BEHIND_MAX;
@@ -191,6 +197,8 @@ const KEY: &str = "events";
 const VERSION: u8 = 1;
 /// The time between two turns.
 const INTERVAL: Duration = Duration::from_secs(2);
+/// The pause in reading after which an expired cursor counts as a gap. The cursor of a quiet cluster expires without one.
+const BREAK_MIN: Duration = Duration::from_secs(10);
 /// The time without a successful turn that counts as a problem. It exceeds that of a takeover.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Maximum tenants with a cursor of their own. If a further one reaches a limit, all events wait.

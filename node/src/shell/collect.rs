@@ -224,7 +224,7 @@ impl Driver {
         let note = async move {
             if let Some(forwarding) = &app.forwarding {
                 forwarding.note_uncollected(lost).await;
-            } else if let Err(error) = uncollected::note(&app.policies, app.node, tenant, lost).await {
+            } else if let Err(error) = uncollected::note(&app.policies, app.node, Some(tenant), lost).await {
                 warn!(%error, "cannot save that collected lines are lost");
             }
             sender.send(()).is_ok()

@@ -43,6 +43,8 @@ pub struct Step {
     pub next: Cursor,
     /// Whether a watch has run to its end, so that no earlier change is left.
     pub is_current: bool,
+    /// Whether the server no longer has the changes after the cursor, so that events may be lost.
+    pub has_expired: bool,
 }
 
 impl Events {
@@ -60,7 +62,7 @@ impl Events {
             return self.list(PATH, cursor, &is_wanted);
         }
         match self.watch(cursor, &is_wanted) {
-            Err(ApiError::Expired(_)) => self.list(PATH, cursor, &is_wanted),
+            Err(ApiError::Expired(_)) => Ok(Step { has_expired: true, ..self.list(PATH, cursor, &is_wanted)? }),
             other => other,
         }
     }
@@ -77,7 +79,8 @@ impl Events {
     }
 
     fn watch(&mut self, cursor: &Cursor, is_wanted: &dyn Fn(&str) -> bool) -> Result<Step, ApiError> {
-        let mut step = Step { collected: Collected::default(), next: cursor.clone(), is_current: true };
+        let mut step =
+            Step { collected: Collected::default(), next: cursor.clone(), is_current: true, has_expired: false };
         let (version, begun) = (cursor.version.to_string(), Instant::now());
         for change in self.api.watch(PATH, &[("resourceVersion", &version)], Detail::Whole, WATCH_DURATION)? {
             let change = change?;
@@ -113,7 +116,7 @@ impl Events {
             "" => Cursor { version: version_of(&list), page: None },
             page => Cursor { version: after, page: Some(page.to_owned()) },
         };
-        Ok(Step { collected, next, is_current: false })
+        Ok(Step { collected, next, is_current: false, has_expired: false })
     }
 
     fn add(&mut self, event: &Value, is_wanted: &dyn Fn(&str) -> bool, all: &mut Collected) -> Result<(), ApiError> {

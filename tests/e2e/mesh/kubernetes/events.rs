@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{ApiServer, Condition, Mesh, SHORT_TIMEOUT, Weight, count, eventually, find_all, run_logmesh};
+use crate::harness::{
+    ApiServer, Condition, LONG_TIMEOUT, Mesh, SHORT_TIMEOUT, Weight, count, eventually, find_all, run_logmesh,
+};
 
 #[test]
 fn events_have_the_labels_of_their_objects_and_pass_the_rules() {
@@ -57,6 +59,26 @@ fn events_are_stored_once_across_a_takeover_an_outage_and_an_expired_version() {
     put("Fourth");
     wait(&mesh, others[1], r#"{kind="Pod"} |= "Fourth""#, 1);
     assert_eq!(Vec::from_iter(find_all(&mesh.client(others[0]), ALL).lines.into_values()), [1; 4]);
+}
+
+#[test]
+fn answers_warn_of_events_that_have_expired_during_a_break() {
+    let (_turn, api) = (Weight::Light.turn(), ApiServer::start());
+    let mesh = start(&api, 1, &[]);
+    let put = |reason| api.put("events", event("", ("Node", "n4"), reason));
+    let doubts =
+        || mesh.client(0).get_with("/loki/api/v1/query_range", &[("query", ALL)]).unwrap().json()["doubts"].take();
+    put("First");
+    wait(&mesh, 0, ALL, 1);
+    api.set_condition(Condition::Down);
+    let is_long = || source(&mesh, 0)["lag_seconds"].as_u64() > Some(9);
+    eventually(LONG_TIMEOUT, "the break lasts", || is_long().then_some(()));
+    assert!(doubts().is_null());
+    put("Second");
+    api.compact();
+    api.set_condition(Condition::Serving);
+    wait(&mesh, 0, ALL, 2);
+    assert_eq!(doubts()[0]["reason"], "uncollected");
 }
 
 #[test]

@@ -17,11 +17,16 @@ pub fn concerns(table: &PolicyTable, tenants: &[String], range: TimeRange) -> bo
     gaps.any(|(tenant, first, last)| range.overlaps(first, last) && tenant.is_none_or(|it| tenants.contains(&it)))
 }
 
-/// Notes a loss on `node`, and returns when that is durable.
-pub async fn note(policies: &Policies, node: NodeId, tenant: String, lost: TimeRange) -> Result<(), PolicyError> {
+/// Notes that `node` has lost lines of a tenant, or of any, and returns when that is durable.
+pub async fn note(
+    policies: &Policies,
+    node: NodeId,
+    tenant: Option<String>,
+    lost: TimeRange,
+) -> Result<(), PolicyError> {
     let key = format!("{}{node}", Kind::Uncollected.prefix());
     let mut gaps = policies.table().get(&key).map(decode).unwrap_or_default();
-    gaps.push((Some(tenant), lost.start, lost.end));
+    gaps.push((tenant, lost.start, lost.end));
     if gaps.len() > GAPS_MAX {
         let ((tenant, first, last), next) = (gaps.remove(0), &mut gaps[0]);
         *next = (tenant.filter(|it| next.0.as_ref() == Some(it)), first.min(next.1), last.max(next.2));
