@@ -100,6 +100,17 @@ fn only_the_server_knows_http() {
     }
 }
 
+/// The check that the requests of a node may only push relies on the name that `node/mesh/http` gives each client.
+#[test]
+fn http_clients_are_set_up_in_one_place() {
+    let is_exempt = |name: &Path| ["mesh/http", "benches", "src/shell/tests"].iter().any(|path| name.starts_with(path));
+    for file in sources(&root().join("node")).iter().filter(|file| !is_exempt(within("node", file))) {
+        let text = read_path(file);
+        let found = SETS_UP_CLIENTS.iter().find(|call| text.contains(**call));
+        assert_eq!(found, None, "{}: use logmesh_http::Destination", file.display());
+    }
+}
+
 #[test]
 fn background_jobs_are_supervised() {
     let directories = [
@@ -307,8 +318,9 @@ const CRATES: Uses = &[
     ("node/storage/store", &["base", "blocks"]),
     ("node/input/text", &[]),
     ("node/input/ingest", &["base", "text"]),
-    ("node/storage/bucket", &["text"]),
-    ("node/input/kubernetes", &["text"]),
+    ("node/mesh/http", &["base", "text"]),
+    ("node/storage/bucket", &["http", "text"]),
+    ("node/input/kubernetes", &["http", "text"]),
     ("node/input/collect", &["base", "ingest", "kubernetes"]),
     ("node/search/template", &["base"]),
     ("node/search/logql", &["base", "template"]),
@@ -319,7 +331,7 @@ const CRATES: Uses = &[
     ("node/server/api", &["analysis", "base", "collect", "experiment", "logql", "protocol"]),
     (
         "node/server/settings",
-        &["bucket", "collect", "gossip", "ingest", "kubernetes", "logql", "protocol", "store", "template"],
+        &["bucket", "collect", "gossip", "http", "ingest", "kubernetes", "logql", "protocol", "store", "template"],
     ),
     ("node/mesh/runtime", &["bucket", "collect", "gossip", "ingest", "logql", "protocol", "settings", "store"]),
     (
@@ -344,10 +356,22 @@ const CRATES: Uses = &[
     ),
     (
         "node/server/alerts",
-        &["analysis", "api", "experiment", "logql", "protocol", "query", "runtime", "settings", "store", "template"],
+        &[
+            "analysis",
+            "api",
+            "experiment",
+            "http",
+            "logql",
+            "protocol",
+            "query",
+            "runtime",
+            "settings",
+            "store",
+            "template",
+        ],
     ),
     ("node/server/mcp", &["analysis", "api", "base", "logql"]),
-    ("node/server/access", &["api", "gossip", "ingest", "logql", "protocol", "runtime", "settings"]),
+    ("node/server/access", &["api", "gossip", "http", "ingest", "logql", "protocol", "runtime", "settings"]),
     (
         "node/input/intake",
         &[
@@ -355,6 +379,7 @@ const CRATES: Uses = &[
             "analysis",
             "api",
             "collect",
+            "http",
             "ingest",
             "kubernetes",
             "logql",
@@ -371,12 +396,9 @@ const CRATES: Uses = &[
             "query", "runtime", "settings", "store",
         ],
     ),
-    ("node/tools/client", &["api", "bucket", "ingest", "protocol", "runtime", "settings"]),
+    ("node/tools/client", &["api", "bucket", "http", "ingest", "protocol", "settings"]),
     ("node/tools/backup", &["api", "bucket", "client", "protocol", "query", "runtime", "store"]),
-    (
-        "node/tools/import",
-        &["analysis", "api", "client", "collect", "ingest", "logql", "runtime", "settings", "template"],
-    ),
+    ("node/tools/import", &["analysis", "api", "client", "collect", "http", "ingest", "logql", "settings", "template"]),
     (
         "node/tools/cli",
         &[
@@ -392,6 +414,7 @@ const CRATES: Uses = &[
             "export",
             "generate",
             "gossip",
+            "http",
             "import",
             "ingest",
             "intake",
@@ -422,11 +445,9 @@ const RUNTIME_MODULES: Uses = &[
     ("clock", &[]),
     ("facts", &[]),
     ("jobs", &[]),
-    ("proxy", &[]),
     ("signals", &[]),
     ("snapshot", &[]),
     ("user_work", &[]),
-    ("tls", &["jobs"]),
     ("metrics", &["clock", "jobs"]),
     ("announce", &["facts"]),
     ("mesh", &["budget"]),
@@ -440,6 +461,9 @@ const SERVER_MODULES: Uses = &[("app", &[]), ("http", &["app"]), ("shell", &["ap
 
 /// Maximum lines of Rust in `node/src`.
 const SERVER_LINES_MAX: usize = 21_200;
+
+const SETS_UP_CLIENTS: &[&str] =
+    &["Agent::", "ureq::agent(", "ureq::get(", "ureq::post(", "Client::builder", "reqwest::Client::", ".user_agent("];
 
 /// The only file that may import `http`. Everything else, and so every background job, works without it.
 const STARTS_HTTP: &str = "shell/server.rs";

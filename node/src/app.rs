@@ -17,12 +17,12 @@ use logmesh_admin::Services;
 use logmesh_alerts::Alerts;
 use logmesh_alerts::watchdog::Trends;
 use logmesh_api::status::Usage;
+use logmesh_http::tls::Expiries;
 use logmesh_intake::Intake;
 use logmesh_intake::forwarding::Forwarding;
 use logmesh_query::Feed;
 use logmesh_runtime::limits::Limiter;
 use logmesh_runtime::mesh::NodeState;
-use logmesh_runtime::tls::Expiries;
 use tokio::sync::{Semaphore, watch};
 
 use crate::app::lifecycle::Lifecycle;

@@ -13,7 +13,7 @@ use ureq::tls::TlsConfig;
 
 use super::run_logmesh;
 
-#[expect(deprecated, reason = "`logmesh_runtime::tls::provider` says why")]
+#[expect(deprecated, reason = "`logmesh_http::tls::provider` says why")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

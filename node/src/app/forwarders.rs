@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use data_encoding::BASE64URL_NOPAD;
 use logmesh_api::forwarding::{Contact, Terms};
+use logmesh_http::tls::lone_certificate;
 use logmesh_intake::forwarders::key::{Claims, Identity, Keys};
 use logmesh_intake::forwarders::rules;
 use logmesh_protocol::forwarding::Row;
@@ -15,7 +16,6 @@ use logmesh_protocol::segment::Class;
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{Horizon, LateForwarder, Lateness};
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::tls::lone_certificate;
 
 use super::App;
 

@@ -15,6 +15,7 @@ use data_encoding::{BASE64, BASE64URL_NOPAD};
 use logmesh_access::{
     Denied, FAILURES_MAX, Grant, LocalClient, PERIOD, Rule, StoredToken, TOKEN_ROWS, Token, Tokenless, UserId,
 };
+use logmesh_http::names_a_node;
 use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::mesh::Join;
 use tracing::warn;
@@ -78,15 +79,12 @@ fn has_token(headers: &HeaderMap) -> bool {
         || words.any(|word| has_whole(word) || BASE64.decode(word).is_ok_and(|decoded| has_whole(&decoded)))
 }
 
-/// Returns the Unix user of the connection, unless that user only passes the request on. Nodes send to addresses that
-/// others choose, such as those of receivers, and name themselves in `User-Agent`.
+/// Returns the Unix user of the connection, unless that user only passes the request on.
 fn local_client(request: &Parts) -> LocalClient {
     let is_mark = |name: &HeaderName| {
         [FORWARDED, VIA].contains(name) || name == "x-real-ip" || name.as_str().starts_with("x-forwarded-")
     };
-    let is_node =
-        |agent: &HeaderValue| agent.as_bytes().get(..8).is_some_and(|it| it.eq_ignore_ascii_case(b"logmesh/"));
-    if request.headers.keys().any(is_mark) || request.headers.get(USER_AGENT).is_some_and(is_node) {
+    if request.headers.keys().any(is_mark) || request.headers.get(USER_AGENT).is_some_and(names_a_node) {
         return LocalClient::Deputy;
     }
     request.extensions.get::<UserId>().map_or(LocalClient::Unknown, |user| LocalClient::User(*user))

@@ -29,7 +29,7 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use logmesh_access::{SocketOwners, UserId};
-use logmesh_runtime::tls::{Acceptor, Handshake};
+use logmesh_http::tls::{Acceptor, Handshake};
 use prometheus_client::metrics::counter::Counter;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpListener;

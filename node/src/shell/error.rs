@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use logmesh_access::lost::ReplaceError;
 use logmesh_access::{OidcError, TokenFileError};
+use logmesh_http::tls::TlsError;
 use logmesh_intake::forwarding::EnrolError;
 use logmesh_intake::forwarding::role::RoleError;
 use logmesh_intake::listen::ListenError;
 use logmesh_net::IdentityError;
-use logmesh_runtime::tls::TlsError;
 use logmesh_store::OpenError;
 use thiserror::Error;
 

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::Router;
-use futures::FutureExt;
+use futures::{FutureExt, TryFutureExt};
 use logmesh_access::{SocketOwners, Tokenless};
+use logmesh_http::tls::{Acceptor, Expiries, Reloader, TlsError};
 use logmesh_runtime::jobs::Jobs;
-use logmesh_runtime::tls::{Acceptor, Expiries, TlsError};
 use logmesh_settings::config::Own;
 use prometheus_client::metrics::counter::Counter;
 use tokio::net::TcpListener;
@@ -36,7 +36,8 @@ pub(super) struct Serving {
 
 /// Reads the files for TLS. Returns `None` if the API has no TLS.
 pub(super) fn start_tls(own: &Own, jobs: &Jobs, expiries: &Expiries) -> Result<Option<Acceptor>, TlsError> {
-    Acceptor::start(&own.tls, http::PROTOCOLS, jobs, "http", expiries)
+    let spawn = |reloader| _ = jobs.spawn("tls http", reloader, |it| Reloader::run(it).err_into().boxed());
+    Acceptor::start(&own.tls, http::PROTOCOLS, expiries, spawn)
 }
 
 impl Port {

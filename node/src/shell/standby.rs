@@ -8,8 +8,8 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use logmesh_collect::Sources;
+use logmesh_http::tls::Acceptor;
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::tls::Acceptor;
 use logmesh_settings::config::Config;
 use tokio_util::sync::CancellationToken;
 use tracing::info;

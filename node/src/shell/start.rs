@@ -2,6 +2,7 @@
 
 use futures::FutureExt;
 use logmesh_access::{Auth, Oidc, TokenFiles};
+use logmesh_http::tls::Expiries;
 use logmesh_intake::forwarding::Session;
 use logmesh_intake::listen::{self, Sockets};
 use logmesh_protocol::config::AfterLeave;
@@ -11,7 +12,6 @@ use logmesh_runtime::announce::Seen;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::jobs::Jobs;
 use logmesh_runtime::shared_settings;
-use logmesh_runtime::tls::Expiries;
 use logmesh_settings::config::Config;
 use logmesh_store::{Settings as StoreSettings, cores};
 use tokio::sync::oneshot;

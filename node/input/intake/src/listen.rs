@@ -11,11 +11,11 @@ mod udp;
 use std::io;
 use std::sync::Arc;
 
-use futures::FutureExt;
+use futures::{FutureExt, TryFutureExt};
+use logmesh_http::tls::{Acceptor, Expiries, Reloader, TlsError};
 use logmesh_runtime::jobs::{Jobs, Outcome};
 use logmesh_runtime::mesh::NodeState;
 use logmesh_runtime::metrics::Metrics;
-use logmesh_runtime::tls::{Acceptor, Expiries, TlsError};
 use logmesh_settings::config::Config;
 use logmesh_settings::config::listen::{Endpoint, Listen, Transport};
 use thiserror::Error;
@@ -68,8 +68,9 @@ impl Sockets {
                 Transport::Udp => Socket::Udp(udp::bind(endpoint.address).await.map_err(failed)?),
                 Transport::Tcp => Socket::Tcp(tcp.await?, None),
                 Transport::Tls => {
-                    let files = settings.tls(&config.own.tls);
-                    Socket::Tcp(tcp.await?, Acceptor::start(&files, &[], jobs, &name(endpoint), expiries)?)
+                    let job = format!("tls {}", name(endpoint));
+                    let spawn = |reloader| _ = jobs.spawn(&job, reloader, |it| Reloader::run(it).err_into().boxed());
+                    Socket::Tcp(tcp.await?, Acceptor::start(&settings.tls(&config.own.tls), &[], expiries, spawn)?)
                 }
             };
             sockets.push((endpoint.clone(), socket));

@@ -2,13 +2,13 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_http::Destination;
+use logmesh_http::tls::Connector;
 use serde_json::Value;
 use thiserror::Error;
 use ureq::http::Response;
-use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 use ureq::{Agent, Body, BodyReader};
 
 /// The API server, as one service account sees it.
@@ -152,17 +152,9 @@ impl Api {
     }
 
     fn agent(&self, timeout: Duration) -> Result<Agent, ApiError> {
-        let mut roots = Vec::new();
-        for item in parse_pem(self.read("ca.crt")?.as_bytes()) {
-            if let PemItem::Certificate(certificate) = item.map_err(|error| self.unusable("ca.crt", &error))? {
-                roots.push(certificate);
-            }
-        }
-        #[expect(deprecated, reason = "`logmesh_runtime::tls::provider` says why")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = TlsConfig::builder().root_certs(RootCerts::from(roots)).unversioned_rustls_crypto_provider(provider);
-        let config = Agent::config_builder().tls_config(tls.build()).proxy(None).http_status_as_error(false);
-        let config = config.user_agent(concat!("Logmesh/", env!("CARGO_PKG_VERSION")));
+        let tls = Connector::trusting(&self.read("ca.crt")?);
+        let tls = tls.ok_or_else(|| self.unusable("ca.crt", &"it has no valid certificate"))?;
+        let config = Destination::Platform.client(Some(&tls));
         Ok(config.timeout_connect(Some(CONNECT_TIMEOUT)).timeout_global(Some(timeout)).build().into())
     }
 

@@ -1,5 +1,4 @@
-//! The shared services of a running node: clock, jobs, TLS, metrics, limits, and the handles to the state
-//! machine and to gossip.
+//! The shared services of a running node: clock, jobs, metrics, limits, and the handles to the state machine and to gossip.
 //!
 //! This crate must never know queries, alerts or HTTP.
 
@@ -12,10 +11,8 @@ pub mod limits;
 pub mod mesh;
 pub mod metrics;
 pub mod policies;
-pub mod proxy;
 pub mod recorder;
 pub mod shared_settings;
 pub mod signals;
 pub mod snapshot;
-pub mod tls;
 pub mod user_work;

@@ -41,6 +41,7 @@ pub use edit::edit;
 pub use forward::{ForwardSettings, check_member_url};
 pub use kubernetes::KubernetesSettings;
 pub use layers::{ConfigError, Loaded, Typed, read_bytes};
+pub use logmesh_http::tls::TlsFiles;
 pub use memory::MemoryShares;
 pub use mesh::{read_mesh_setting, show_mesh_setting};
 pub use nearest::nearest;
@@ -48,7 +49,6 @@ pub use oidc::OidcSettings;
 pub use reference::reference;
 pub use reserve::Reserve;
 pub use settings::{Flag, flags};
-pub use tls::TlsFiles;
 pub use unit::show_size;
 pub use unit::{parse_duration, parse_size, show_duration};
 

@@ -11,7 +11,6 @@ mod draft;
 mod error;
 mod keys;
 mod location;
-mod proxy;
 mod s3;
 
 pub use access::{Access, Role};
@@ -21,5 +20,4 @@ pub use draft::Draft;
 pub use error::BucketError;
 pub use keys::Keys;
 pub use location::Location;
-pub use proxy::skips_proxy;
 pub use s3::{OldVersions, UnlistedCopy};

@@ -13,7 +13,8 @@ use std::time::Duration;
 use clap::Args;
 use logmesh_api::push::{RECORDS, RecordCounts};
 use logmesh_api::slices::CATEGORIZE;
-use logmesh_runtime::tls::Connector;
+use logmesh_http::tls::Connector;
+use logmesh_http::{Destination, retry_after};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -57,7 +58,7 @@ pub struct Answer {
     pub records: Option<RecordCounts>,
     /// `Logmesh-Complete`.
     pub complete: Option<bool>,
-    /// `Retry-After`, in seconds.
+    /// `Retry-After`.
     pub retry_after: Option<Duration>,
     /// The whole body.
     pub body: Vec<u8>,
@@ -89,17 +90,9 @@ impl Target {
             address => format!("{scheme}://{address}"),
         };
         let tls = base.to_ascii_lowercase().starts_with("https:").then(|| self.credentials.connector()).transpose()?;
-        // Ignore configured proxies. They are meant for the internet and usually cannot reach nodes.
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            .proxy(None)
-            .timeout_connect(Some(CONNECT_TIMEOUT))
-            .timeout_global(Some(timeout))
-            .max_redirects(0)
-            .tls_config(tls.as_ref().map(Connector::for_requests).unwrap_or_default())
-            .build();
+        let config = Destination::Node.client(tls.as_ref()).timeout_connect(Some(CONNECT_TIMEOUT));
         Ok(Client {
-            agent: config.into(),
+            agent: config.timeout_global(Some(timeout)).build().into(),
             base,
             tls,
             authorization: self.credentials.authorization()?,
@@ -219,7 +212,7 @@ impl Client {
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok()).map(str::trim);
         let (copies, complete) = (header("logmesh-copies"), header("logmesh-complete"));
         let (copies, complete) = (copies.and_then(|n| n.parse().ok()), complete.map(|word| word == "true"));
-        let retry_after = header("retry-after").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
+        let retry_after = retry_after(response.headers());
         let records = header(RECORDS).and_then(RecordCounts::parse);
         let status = response.status();
         let mut body = Vec::with_capacity(response.body().content_length().unwrap_or(0).min(ANSWER_BYTES_MAX) as usize);

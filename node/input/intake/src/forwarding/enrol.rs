@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use logmesh_api::forwarding::{Answer, ENROL_PATH, Enrolment, KEY_PREFIX, Terms};
-use logmesh_runtime::tls::TlsError;
+use logmesh_http::tls::TlsError;
 use logmesh_settings::config::Config;
 use thiserror::Error;
 

@@ -7,13 +7,13 @@ use data_encoding::BASE64URL_NOPAD;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use logmesh_api::forwarding::{Answer, ENROL_PATH};
-use logmesh_runtime::proxy;
-use logmesh_runtime::tls::{Connector, TlsError};
+use logmesh_http::tls::{Connector, TlsError};
+use logmesh_http::{Destination, retry_after};
 use logmesh_settings::config::ForwardSettings;
 use thiserror::Error;
 use tokio::sync::oneshot;
 use ureq::http::Response;
-use ureq::http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
+use ureq::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use ureq::{Agent, Body};
 
 /// The connections to members. Cheap to clone.
@@ -43,11 +43,8 @@ impl Link {
     /// Trusts `certificates`, which are in Base64 for URLs, and the authorities of the settings.
     pub(super) fn new(settings: &ForwardSettings, certificates: &[String]) -> Result<Self, TlsError> {
         let certificates = certificates.iter().filter_map(|text| BASE64URL_NOPAD.decode(text.as_bytes()).ok());
-        let config = Agent::config_builder()
-            .tls_config(Connector::with_more(settings.ca.as_deref(), certificates)?.for_requests())
-            .user_agent(concat!("Logmesh/", env!("CARGO_PKG_VERSION")))
-            .http_status_as_error(false)
-            .max_redirects(0)
+        let config = Destination::Service
+            .client(Some(&Connector::with_more(settings.ca.as_deref(), certificates)?))
             .max_idle_connections(1)
             .max_idle_age(IDLE_MAX)
             .timeout_connect(Some(CONNECT_TIME_MAX));
@@ -65,8 +62,7 @@ impl Link {
     pub(super) fn call(&self, Call { member, path, bearer, body }: &Call) -> Result<Answer, Failed> {
         let time_max = ANSWER_TIME_MAX + Duration::from_secs(body.len() as u64 / BYTES_PER_SECOND_MIN);
         let request = self.0.post(format!("{}{path}", member.trim_end_matches('/'))).config();
-        let proxy = proxy::for_https(&member.parse().unwrap_or_default());
-        let request = request.proxy(proxy).timeout_global(Some(time_max)).build();
+        let request = request.timeout_global(Some(time_max)).build();
         let kind = if *path == ENROL_PATH { "application/json" } else { "application/octet-stream" };
         let request = request.header(AUTHORIZATION, format!("Bearer {bearer}")).header(CONTENT_TYPE, kind);
         read(request.send(&body[..]).map_err(|error| explain(&error))?)
@@ -93,12 +89,12 @@ fn read(mut response: Response<Body>) -> Result<Answer, Failed> {
         let answer = answer.filter(|answer| !answer.run.is_empty());
         return answer.ok_or_else(|| Failed::new("its answer is not that of a member"));
     }
-    let seconds = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
+    let retry_after = retry_after(response.headers()).unwrap_or_default().min(RETRY_AFTER_MAX);
     let reason = match (status, plain(&String::from_utf8_lossy(&body.unwrap_or_default()))) {
         (404, _) => "it answered 404; it is no member, or its release accepts no forwarders".to_owned(),
         (_, text) => format!("it answered {status}: {text}"),
     };
-    Err(Failed { status: Some(status), retry_after: pause_of(seconds.unwrap_or(0)), reason })
+    Err(Failed { status: Some(status), retry_after, reason })
 }
 
 /// Returns the pause that a member has asked for.

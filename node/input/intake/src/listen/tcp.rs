@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
+use logmesh_http::tls::{Acceptor, Handshake};
 use logmesh_ingest::forward::Parts;
 use logmesh_ingest::framing::{FrameError, Framer, Framing};
-use logmesh_runtime::tls::{Acceptor, Handshake};
 use logmesh_settings::config::listen::Protocol;
 use socket2::{SockRef, TcpKeepalive};
 use thiserror::Error;

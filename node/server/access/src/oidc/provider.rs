@@ -4,15 +4,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use data_encoding::BASE64;
-use logmesh_runtime::proxy;
-use logmesh_runtime::tls::Connector;
+use logmesh_http::tls::Connector;
+use logmesh_http::{Destination, is_loopback};
 use logmesh_settings::config::OidcSettings;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use thiserror::Error;
 use ureq::http::Response;
-use ureq::{Agent, Body, RequestBuilder};
+use ureq::{Agent, Body};
 
 use super::OidcError;
 use super::jwt::Key;
@@ -89,13 +89,8 @@ impl Provider {
         let tls = Connector::new(settings.ca.as_deref(), None).map_err(|error| invalid("oidc.ca", &error))?;
         let secret = settings.client_secret_file.as_deref().map(logmesh_ingest::text::read_file).transpose();
         let client_secret = secret.map_err(|error| invalid("oidc.client_secret_file", &error))?;
-        let config = Agent::config_builder()
-            .tls_config(tls.for_requests())
-            .user_agent(concat!("Logmesh/", env!("CARGO_PKG_VERSION")))
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .max_idle_connections(0)
-            .timeout_global(Some(REQUEST_TIME_MAX));
+        let config =
+            Destination::Service.client(Some(&tls)).max_idle_connections(0).timeout_global(Some(REQUEST_TIME_MAX));
         let (issuer, client_id) = (settings.issuer.clone(), settings.client_id.clone());
         Ok(Self {
             agent: config.build().into(),
@@ -109,7 +104,7 @@ impl Provider {
     /// Fetches the metadata and the keys.
     pub(super) fn fetch(&self) -> Result<Published, ProviderError> {
         let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
-        let endpoints: Endpoints = read(&url, routed(self.agent.get(&url)).call())?;
+        let endpoints: Endpoints = read(&url, self.agent.get(&url).call())?;
         let Endpoints { issuer, jwks_uri, authorization_endpoint, token_endpoint, .. } = &endpoints;
         if *issuer != self.issuer {
             return Err(failed(
@@ -118,7 +113,7 @@ impl Provider {
             ));
         }
         [jwks_uri, authorization_endpoint, token_endpoint].into_iter().try_for_each(|url| check_url(url))?;
-        let KeySet { keys } = read(jwks_uri, routed(self.agent.get(jwks_uri)).call())?;
+        let KeySet { keys } = read(jwks_uri, self.agent.get(jwks_uri).call())?;
         if keys.len() > KEYS_MAX {
             return Err(failed(jwks_uri, format!("there are more than {KEYS_MAX} keys")));
         }
@@ -151,7 +146,7 @@ impl Provider {
     ) -> Result<Option<Map<String, Value>>, ProviderError> {
         let Some(url) = &endpoints.userinfo_endpoint else { return Ok(None) };
         check_url(url)?;
-        let request = routed(self.agent.get(url)).header("accept", "application/json");
+        let request = self.agent.get(url).header("accept", "application/json");
         read(url, request.header("authorization", format!("Bearer {access_token}")).call())
     }
 
@@ -162,7 +157,7 @@ impl Provider {
         form: &[(&str, String)],
         origin: Option<&str>,
     ) -> Result<Tokens, ProviderError> {
-        let (mut request, mut form) = (routed(self.agent.post(&endpoints.token_endpoint)), form.to_vec());
+        let (mut request, mut form) = (self.agent.post(&endpoints.token_endpoint), form.to_vec());
         if let Some(origin) = origin {
             request = request.header("origin", origin);
         }
@@ -221,15 +216,9 @@ fn concerns_origin(refusal: &str) -> bool {
 }
 
 fn check_url(url: &str) -> Result<(), ProviderError> {
-    let is_loopback = proxy::is_loopback(&url.parse().unwrap_or_default());
+    let is_loopback = is_loopback(&url.parse().unwrap_or_default());
     let is_safe = url.starts_with("https://") || (url.starts_with("http://") && is_loopback);
     if is_safe { Ok(()) } else { Err(failed(url, "the URL must begin with https://, except on loopback")) }
-}
-
-/// Chooses the proxy for each request, because the endpoints can be on different hosts.
-fn routed<B>(request: RequestBuilder<B>) -> RequestBuilder<B> {
-    let proxy = request.uri_ref().and_then(proxy::for_https);
-    request.config().proxy(proxy).build()
 }
 
 fn failed(url: &str, why: impl ToString) -> ProviderError {

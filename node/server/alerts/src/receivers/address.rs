@@ -1,6 +1,5 @@
 //! Reads the address of a receiver as people paste it.
 
-use logmesh_runtime::proxy;
 use percent_encoding::percent_decode_str;
 use ureq::http::Uri;
 
@@ -67,7 +66,7 @@ impl Address {
 
     /// Returns whether requests stay on this host.
     pub(super) fn is_loopback(&self) -> bool {
-        proxy::is_loopback(&self.uri)
+        logmesh_http::is_loopback(&self.uri)
     }
 
     /// Recognises a chat by its path, because companies run some under their own names.

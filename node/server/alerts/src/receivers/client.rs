@@ -1,15 +1,14 @@
-//! Sends one request to a receiver, within limits of time and size. It follows no redirect.
+//! Sends one request to a receiver, within limits of time and size.
 
 use std::io::{self, Read};
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use data_encoding::BASE64;
-use logmesh_runtime::clock::Clock;
-use logmesh_runtime::proxy;
-use logmesh_runtime::tls::Connector;
+use logmesh_http::tls::Connector;
+use logmesh_http::{Destination, retry_after};
 use rustls::CertificateError;
-use ureq::http::header::{AUTHORIZATION, RETRY_AFTER, USER_AGENT, VIA};
+use ureq::http::header::AUTHORIZATION;
 use ureq::http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri};
 use ureq::{Agent, Body};
 
@@ -19,8 +18,6 @@ use super::address::Address;
 pub(super) struct Client {
     uri: Uri,
     headers: HeaderMap,
-    /// Whether the receiver's own headers hide that a node sends the request.
-    is_disguised: bool,
     /// `None` for the certificates of the system.
     tls: Option<Connector>,
     is_secure: bool,
@@ -81,14 +78,13 @@ impl Client {
                 return Err("headers: give only one of a password, a bearer token and Authorization".to_owned());
             }
         }
-        let is_disguised = headers.contains_key(USER_AGENT) && !headers.contains_key(VIA);
         if ca.is_some() && !address.is_secure() {
             return Err("ca: certificates need an address with https://".to_owned());
         }
         let tls = ca.map(|pem| Connector::trusting(pem).ok_or(INVALID_CA)).transpose()?;
         let is_secure = address.is_secure();
         let (uri, busy_pause) = (address.uri.clone(), Duration::ZERO);
-        Ok(Self { uri, headers, is_disguised, tls, is_secure, busy_pause, agent: OnceLock::new() })
+        Ok(Self { uri, headers, tls, is_secure, busy_pause, agent: OnceLock::new() })
     }
 
     /// Returns the values of the receiver's own headers.
@@ -105,10 +101,6 @@ impl Client {
         for (name, value) in &self.headers {
             post = post.header(name, value);
         }
-        // Nodes on this host must recognise the request, or it would have the rights of this node's Unix user.
-        if self.is_disguised {
-            post = post.header(VIA, "1.1 logmesh");
-        }
         let answer = post.send(&request.body[..]);
         answer.map_or_else(|error| Outcome::failed(explain(&error)), |response| read(response, self.busy_pause))
     }
@@ -116,12 +108,8 @@ impl Client {
     fn new_agent(&self) -> Agent {
         let system = || Connector::new(None, None).ok();
         let tls = if self.is_secure { self.tls.clone().or_else(system) } else { None };
-        let config = Agent::config_builder()
-            .tls_config(tls.as_ref().map(Connector::for_requests).unwrap_or_default())
-            .proxy(proxy::for_https(&self.uri))
-            .user_agent(concat!("Logmesh/", env!("CARGO_PKG_VERSION")))
-            .http_status_as_error(false)
-            .max_redirects(0)
+        let config = Destination::Service
+            .client(tls.as_ref())
             .max_response_header_size(ANSWER_HEAD_BYTES_MAX)
             .timeout_global(Some(REQUEST_TIME_MAX));
         config.build().into()
@@ -144,7 +132,7 @@ fn read_header(line: &str) -> Option<(HeaderName, HeaderValue)> {
 
 fn read(response: Response<Body>, busy_pause: Duration) -> Outcome {
     let own_status = response.status();
-    let pause = response.headers().get(RETRY_AFTER).and_then(|value| read_retry_after(value.to_str().ok()?));
+    let pause = retry_after(response.headers()).map(|pause| pause.min(RETRY_AFTER_MAX));
     // The status decides, even if the body breaks off. A body that was read to its end keeps the connection open.
     let mut body = Vec::new();
     _ = response.into_body().into_reader().take(ANSWER_BYTES_MAX).read_to_end(&mut body);
@@ -167,15 +155,6 @@ fn read(response: Response<Body>, busy_pause: Duration) -> Outcome {
 fn status_of_teams(body: &str) -> Option<StatusCode> {
     let cause = body.trim_start_matches("Webhook message delivery failed with error: ");
     cause.strip_prefix("Microsoft Teams endpoint returned HTTP error ")?.get(..3)?.parse().ok()
-}
-
-/// Reads seconds or a date (RFC 9110, section 10.2.3).
-fn read_retry_after(text: &str) -> Option<Duration> {
-    let until = || {
-        let date = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
-        u64::try_from(date.as_second() - Clock::timestamp().as_nanos() / 1_000_000_000).ok()
-    };
-    text.trim().parse().ok().or_else(until).map(|seconds| Duration::from_secs(seconds).min(RETRY_AFTER_MAX))
 }
 
 /// Returns the cause in our own words, because those of the libraries can contain the address.
@@ -242,10 +221,11 @@ mod tests {
 
     #[test]
     fn a_busy_receiver_gets_its_usual_pause_unless_it_names_one() {
-        for (status, header, seconds) in [(429, "x", 30), (429, "retry-after", 2), (503, "x", 0)] {
-            let response = Response::builder().status(status).header(header, "2").body(Body::builder().data(""));
+        for (status, pause, seconds) in [(429, "soon", 30), (429, "2", 2), (429, "99999999999", 300), (503, "", 0)] {
+            let response =
+                Response::builder().status(status).header("retry-after", pause).body(Body::builder().data(""));
             let verdict = read(response.unwrap(), Duration::from_secs(30)).verdict;
-            assert_eq!(verdict, Verdict::Failed(Duration::from_secs(seconds)), "{status} {header}");
+            assert_eq!(verdict, Verdict::Failed(Duration::from_secs(seconds)), "{status} {pause}");
         }
     }
 
@@ -258,19 +238,6 @@ mod tests {
             (format!("an echo of {error} 413"), Verdict::Delivered),
         ] {
             assert_eq!(read(Response::new(Body::builder().data(body)), Duration::ZERO).verdict, verdict);
-        }
-    }
-
-    #[test]
-    fn retry_after_has_seconds_or_a_date_and_a_limit() {
-        for (text, seconds) in [
-            ("7", Some(7)),
-            ("99999999999", Some(300)),
-            ("Fri, 01 Jan 2100 00:00:00 GMT", Some(300)),
-            ("Sat, 01 Jan 2000 00:00:00 GMT", None),
-            ("soon", None),
-        ] {
-            assert_eq!(read_retry_after(text), seconds.map(Duration::from_secs), "{text}");
         }
     }
 }

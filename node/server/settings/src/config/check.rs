@@ -18,7 +18,7 @@ pub(super) fn check(config: &Config) -> Result<(), Problem> {
     check_addresses(&config.own)?;
     check_trace_url(&config.own.trace_url)?;
     config.alerts.check().or_else(|why| refuse("alerts.external_url", why))?;
-    config.own.tls.check()?;
+    super::tls::check(&config.own.tls)?;
     super::oidc::check(&config.own)?;
     super::forward::check(config)?;
     check_ranges(config)?;

@@ -1,10 +1,8 @@
 //! Finds the URL of a bucket.
 
-use std::net::IpAddr;
-
 use reqwest::Url;
 
-use crate::{Access, BucketError, skips_proxy};
+use crate::{Access, BucketError};
 
 /// Where the requests for a bucket go.
 #[derive(Clone, Debug)]
@@ -33,15 +31,6 @@ impl Address {
         let endpoint = parse_endpoint(endpoint)?;
         Ok(Self { url: format!("{}/{bucket}", endpoint.as_str().trim_end_matches('/')), region })
     }
-}
-
-/// Returns whether a server runs on this host, or is in `NO_PROXY`. For all others, reqwest chooses the proxy.
-pub(super) fn is_direct(url: &str) -> bool {
-    let Ok(url) = Url::parse(url) else { return false };
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost"
-        || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-        || skips_proxy(host, url.port_or_known_default().unwrap_or_default(), |name| std::env::var(name).ok())
 }
 
 /// Returns whether a text is short, and has only the characters of regions and error codes.

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use logmesh_http::Destination;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider};
 use object_store::{CredentialProvider, RetryConfig};
 use parking_lot::Mutex;
 
-use super::address::is_direct;
 use super::transport::Transport;
 use super::{own_error, wrap};
 use crate::keys::DEFAULT_PROFILE;
@@ -62,13 +62,12 @@ fn role(access: &Access, region: &str) -> Result<Source, BucketError> {
         ));
     }
     // Only STS is outside the host's own network.
-    let usual = format!("https://sts.{region}.amazonaws.com");
-    let uses_proxy = token_file.is_some() && !is_direct(value("AWS_ENDPOINT_URL_STS").unwrap_or(&usual));
+    let destination = if token_file.is_some() { Destination::S3 } else { Destination::Platform };
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name("unused")
         .with_region(region)
         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-        .with_http_connector(Transport::for_role(uses_proxy)?);
+        .with_http_connector(Transport::for_role(destination)?);
     for (name, key) in ROLE_VARIABLES {
         if let Some(value) = value(name) {
             builder = builder.with_config(key, value.trim_end_matches('/'));

@@ -1,5 +1,5 @@
 //! Sends the requests of object_store with reqwest and ring. It counts them, notices stalls, and replaces every failure by
-//! an error of ours. It follows no redirects, so keys go only to the configured endpoint.
+//! an error of ours.
 
 use std::error::Error;
 use std::path::Path;
@@ -10,18 +10,17 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use http_body_util::BodyExt;
+use logmesh_http::Destination;
+use logmesh_http::tls::Connector;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
 use parking_lot::Mutex;
 use reqwest::{Body, Client, Method, Response};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::time::Instant;
 
-use super::address::{Address, is_direct};
+use super::address::Address;
 use super::refusal::{Refusal, field};
 use crate::{BucketError, Counts};
 
@@ -65,34 +64,10 @@ pub(super) async fn watch<T>(timeout: Duration, attempt: impl Future<Output = T>
 }
 
 /// Returns an HTTP client. Without `ca_file`, it trusts the authorities of the host.
-fn client(uses_tls: bool, ca_file: Option<&Path>, uses_proxy: bool) -> Result<Client, BucketError> {
-    let mut roots = RootCertStore::empty();
-    match ca_file {
-        _ if !uses_tls => {}
-        None => drop(roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs)),
-        Some(path) => {
-            let invalid =
-                |why: &dyn std::fmt::Display| BucketError::Invalid(format!("cannot use {}: {why}", path.display()));
-            let text = logmesh_text::read_file(path).map_err(|error| invalid(&error))?;
-            let certificates = CertificateDer::pem_slice_iter(text.as_bytes());
-            if roots.add_parsable_certificates(certificates.map_while(Result::ok)).0 == 0 {
-                return Err(invalid(&"it must be a PEM file with the line BEGIN CERTIFICATE"));
-            }
-        }
-    }
-    #[expect(deprecated, reason = "`logmesh_runtime::tls::provider` says why")]
-    let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("ring supports the default versions")
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    let builder = Client::builder()
-        .tls_backend_preconfigured(tls)
-        .user_agent(concat!("logmesh/", env!("CARGO_PKG_VERSION")))
-        .redirect(reqwest::redirect::Policy::none())
-        .pool_idle_timeout(IDLE_TIMEOUT)
-        .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX);
-    if uses_proxy { builder } else { builder.no_proxy() }.build().map_err(explain)
+fn client(destination: Destination, uses_tls: bool, ca_file: Option<&Path>) -> Result<Client, BucketError> {
+    let tls = uses_tls.then(|| Connector::new(ca_file, None)).transpose();
+    let client = destination.async_client(tls.map_err(|error| BucketError::Invalid(error.to_string()))?.as_ref());
+    client.pool_idle_timeout(IDLE_TIMEOUT).pool_max_idle_per_host(IDLE_CONNECTIONS_MAX).build().map_err(explain)
 }
 
 impl Transport {
@@ -101,14 +76,14 @@ impl Transport {
         ca_file: Option<&Path>,
         counts: Arc<Mutex<Counts>>,
     ) -> Result<Self, BucketError> {
-        let client = client(address.url.starts_with("https:"), ca_file, !is_direct(&address.url))?;
+        let client = client(Destination::S3, address.url.starts_with("https:"), ca_file)?;
         let is_google = Arc::new(AtomicBool::new(address.url.contains(".googleapis.com")));
         Ok(Self { client, counts, is_for_role: false, is_google })
     }
 
-    pub(super) fn for_role(uses_proxy: bool) -> Result<Self, BucketError> {
+    pub(super) fn for_role(destination: Destination) -> Result<Self, BucketError> {
         Ok(Self {
-            client: client(true, None, uses_proxy)?,
+            client: client(destination, true, None)?,
             counts: Arc::default(),
             is_for_role: true,
             is_google: Arc::default(),

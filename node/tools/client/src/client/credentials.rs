@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use logmesh_http::tls::Connector;
 use logmesh_ingest::text::read_file;
-use logmesh_runtime::tls::Connector;
 use ureq::http::HeaderValue;
 
 use super::ClientError;

@@ -8,8 +8,8 @@ use data_encoding::BASE64;
 use logmesh_client::Failure;
 use logmesh_client::client::Answer;
 use logmesh_client::output::warn;
-use logmesh_runtime::proxy;
-use logmesh_runtime::tls::Connector;
+use logmesh_http::tls::Connector;
+use logmesh_http::{Destination, retry_after};
 use ureq::Agent;
 use ureq::http::{HeaderValue, Uri};
 
@@ -58,25 +58,18 @@ impl Connection {
         }
         // Users copy the address from the configuration of a shipper.
         let base = url.split("/loki/api/v1").next().unwrap_or(url).trim_end_matches('/').to_owned();
-        let Some(uri) = base.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
-        else {
+        if !base.parse::<Uri>().is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https"))) {
             return Err(Failure::Usage(
                 "write the address of Loki like http://loki:3100 or https://logs.example.com".into(),
             ));
-        };
-        let config = Agent::config_builder()
-            .proxy(proxy::for_any(&uri))
-            .http_status_as_error(false)
-            .user_agent(concat!("logmesh-import/", env!("CARGO_PKG_VERSION")))
-            .timeout_connect(Some(CONNECT_TIMEOUT))
-            .timeout_global(Some(ANSWER_TIMEOUT))
-            .max_redirects(0);
+        }
         let cert = flags.loki_client_cert.as_deref();
         let identity = cert.map(|cert| (cert, flags.loki_client_key.as_deref().unwrap_or(cert)));
         // A proxy may need TLS even if Loki does not.
         let tls =
             Connector::new(flags.loki_ca.as_deref(), identity).map_err(|error| Failure::Usage(error.to_string()))?;
-        let agent = config.tls_config(tls.for_requests()).build().into();
+        let config = Destination::Loki.client(Some(&tls)).timeout_connect(Some(CONNECT_TIMEOUT));
+        let agent = config.timeout_global(Some(ANSWER_TIMEOUT)).build().into();
         let mut connection = Self { agent, base, flags: flags.clone(), authorization: None, secrets: Vec::new() };
         connection.read_credentials()?;
         Ok(connection)
@@ -116,9 +109,8 @@ impl Connection {
         let mut response = request.call()?;
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok()).map(str::trim);
         let is_late = header("logmesh-forwarders") == Some("late");
-        let (complete, retry_after) =
-            (header("logmesh-complete").map(|word| word == "true" && !is_late), header("retry-after"));
-        let (status, retry_after) = (response.status(), retry_after.and_then(parse_retry_after));
+        let complete = header("logmesh-complete").map(|word| word == "true" && !is_late);
+        let (status, retry_after) = (response.status(), retry_after(response.headers()));
         let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec()?;
         Ok(Answer { status, copies: None, records: None, complete, retry_after, body })
     }
@@ -166,29 +158,9 @@ fn secret(file: Option<&Path>, variable: &str) -> Result<Option<String>, Failure
     Ok(Some(text))
 }
 
-/// Parses seconds or a date (RFC 9110, section 10.2.3).
-fn parse_retry_after(text: &str) -> Option<Duration> {
-    text.parse().map(Duration::from_secs).ok().or_else(|| {
-        let time = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
-        time.duration_since(jiff::Timestamp::now()).try_into().ok()
-    })
-}
-
 const HEADING: &str = "Access to Loki";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum wait for an answer. Loki ends a query after a minute by default.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum size of an answer. After a larger one, the pages have fewer entries.
 const ANSWER_BYTES_MAX: u64 = 48 << 20;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn retry_after_is_a_number_or_a_date() {
-        assert_eq!(parse_retry_after("3"), Some(Duration::from_secs(3)));
-        assert!(parse_retry_after("Fri, 01 Jan 2100 00:00:00 GMT") > Some(Duration::from_secs(3600)));
-        assert_eq!([parse_retry_after("Sun, 06 Nov 1994 08:49:37 GMT"), parse_retry_after("soon")], [None, None]);
-    }
-}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use parking_lot::Mutex;
 
 /// The expiry of each certificate in use, by its file. Clones share it.

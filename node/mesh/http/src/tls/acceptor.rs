@@ -2,23 +2,32 @@
 //! Unusable files never replace working ones.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
 use rustls::ServerConfig;
 use rustls::server::WebPkiClientVerifier;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{info, warn};
 
 use super::{Expiries, Pem, TlsError, provider, trust};
-use crate::jobs::{Jobs, Outcome};
-use logmesh_settings::config::TlsFiles;
+
+/// The PEM files of a listener with TLS.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TlsFiles {
+    /// The node's certificate, followed by intermediate ones.
+    pub cert: Option<PathBuf>,
+    /// The private key of the certificate.
+    pub key: Option<PathBuf>,
+    /// The authorities of client certificates. Without them, clients need no certificate.
+    pub client_ca: Option<PathBuf>,
+}
 
 /// Performs the handshakes of a listener.
 #[derive(Clone)]
@@ -35,25 +44,35 @@ pub enum Handshake<T> {
     NoCertificate(TlsStream<T>),
 }
 
+/// Watches the files of an acceptor.
+pub struct Reloader {
+    loaded: Arc<Loaded>,
+    config: watch::Sender<Arc<ServerConfig>>,
+    expiries: Expiries,
+}
+
+impl TlsFiles {
+    /// Tells whether the node uses TLS.
+    pub fn is_on(&self) -> bool {
+        self.cert.is_some()
+    }
+}
+
 impl Acceptor {
-    /// Reads the files, and watches them until the last clone of the acceptor is dropped. `protocols` are the names for
-    /// ALPN, the preferred one first. `listener` is part of the job's name. Returns `None` if TLS is not configured.
+    /// Reads the files. `protocols` are the names for ALPN, the preferred one first. `spawn` must run the reloader as a
+    /// job. Returns `None` if TLS is not configured.
     pub fn start(
         files: &TlsFiles,
         protocols: &'static [&'static [u8]],
-        jobs: &Jobs,
-        listener: &str,
         expiries: &Expiries,
+        spawn: impl FnOnce(Reloader),
     ) -> Result<Option<Self>, TlsError> {
         let (Some(cert), Some(key)) = (&files.cert, &files.key) else { return Ok(None) };
         let client_ca = files.client_ca.as_deref().map(Pem::read).transpose()?;
         let loaded = Loaded { cert: Pem::read(cert)?, key: Pem::read(key)?, client_ca, protocols };
         let (sender, config) = watch::channel(loaded.config()?);
         loaded.note_expiry(expiries);
-        let kept = (Arc::new(loaded), sender, expiries.clone());
-        jobs.spawn(&format!("tls {listener}"), kept, |(loaded, sender, expiries)| {
-            reload(loaded, sender, expiries).boxed()
-        });
+        spawn(Reloader { loaded: Arc::new(loaded), config: sender, expiries: expiries.clone() });
         Ok(Some(Self { config, needs_certificate: files.client_ca.is_some() }))
     }
 
@@ -66,26 +85,29 @@ impl Acceptor {
     }
 }
 
-/// Replaces the configuration whenever the files change. Compares contents, because Kubernetes and certbot replace
-/// symbolic links instead of writing to the files.
-async fn reload(loaded: &mut Arc<Loaded>, config: &watch::Sender<Arc<ServerConfig>>, expiries: &Expiries) -> Outcome {
-    let mut reported = None;
-    while timeout(RELOAD_INTERVAL, config.closed()).await.is_err() {
-        let current = loaded.clone();
-        let outcome = spawn_blocking(move || current.changed()).await?;
-        let problem = outcome.as_ref().err().map(ToString::to_string);
-        if let Some(error) = problem.as_ref().filter(|_| problem != reported) {
-            warn!(%error, "cannot reload the files for TLS; the previous ones stay in use");
+impl Reloader {
+    /// Replaces the configuration whenever the files change, until the last clone of the acceptor is dropped. Compares
+    /// contents, because Kubernetes and certbot replace symbolic links instead of writing to the files.
+    pub async fn run(&mut self) -> Result<(), JoinError> {
+        let Self { loaded, config, expiries } = self;
+        let mut reported = None;
+        while timeout(RELOAD_INTERVAL, config.closed()).await.is_err() {
+            let current = loaded.clone();
+            let outcome = spawn_blocking(move || current.changed()).await?;
+            let problem = outcome.as_ref().err().map(ToString::to_string);
+            if let Some(error) = problem.as_ref().filter(|_| problem != reported) {
+                warn!(%error, "cannot reload the files for TLS; the previous ones stay in use");
+            }
+            reported = problem;
+            if let Ok(Some((files, changed))) = outcome {
+                config.send_replace(changed);
+                files.note_expiry(expiries);
+                info!(path = %files.cert.path.display(), "reloaded the files for TLS");
+                *loaded = Arc::new(files);
+            }
         }
-        reported = problem;
-        if let Ok(Some((files, changed))) = outcome {
-            config.send_replace(changed);
-            files.note_expiry(expiries);
-            info!(path = %files.cert.path.display(), "reloaded the files for TLS");
-            *loaded = Arc::new(files);
-        }
+        Ok(())
     }
-    Ok(())
 }
 
 /// The inputs of a server's configuration.
@@ -139,8 +161,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn files_are_reloaded_after_the_job_has_panicked() {
-        let (directory, jobs) = (tempfile::tempdir().unwrap(), Jobs::default());
+    async fn files_are_reloaded_after_the_job_was_interrupted() {
+        let (directory, mut kept) = (tempfile::tempdir().unwrap(), None);
         let path = directory.path().join("both.pem");
         let renew = || {
             let key = rcgen::KeyPair::generate().unwrap();
@@ -149,10 +171,11 @@ mod tests {
         };
         renew();
         let files = TlsFiles { cert: Some(path.clone()), key: Some(path.clone()), client_ca: None };
-        let mut acceptor = Acceptor::start(&files, &[], &jobs, "test", &Expiries::default()).unwrap().unwrap();
-        jobs.cause_panic("tls test");
+        let acceptor = Acceptor::start(&files, &[], &Expiries::default(), |reloader| kept = Some(reloader));
+        let (mut acceptor, mut reloader) = (acceptor.unwrap().unwrap(), kept.unwrap());
+        timeout(RELOAD_INTERVAL / 10, reloader.run()).await.unwrap_err();
         renew();
+        tokio::spawn(async move { reloader.run().await });
         timeout(60 * RELOAD_INTERVAL, acceptor.config.changed()).await.unwrap().unwrap();
-        assert_eq!(jobs.states()["tls test"].restarts, 1);
     }
 }

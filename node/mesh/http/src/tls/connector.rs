@@ -1,4 +1,4 @@
-//! The client side of TLS, for blocking HTTP requests and for plain sockets.
+//! The client side of TLS, for HTTP requests and for plain sockets.
 
 use std::io;
 use std::net::TcpStream;
@@ -14,8 +14,8 @@ use super::{Pem, TlsError, provider, trust};
 /// The certificates that a client trusts, and the one that it presents.
 #[derive(Clone, Debug)]
 pub struct Connector {
-    sockets: Arc<ClientConfig>,
-    requests: TlsConfig,
+    pub(crate) sockets: Arc<ClientConfig>,
+    pub(crate) requests: TlsConfig,
 }
 
 impl Connector {
@@ -54,17 +54,19 @@ impl Connector {
         Ok(Self { sockets, requests: requests.client_cert(Some(identity)).build() })
     }
 
-    /// Returns the configuration for an HTTP client.
-    pub fn for_requests(&self) -> TlsConfig {
-        self.requests.clone()
-    }
-
     /// Performs a handshake with the server `host`, which is a name or an IP address.
     pub fn connect(&self, host: &str, mut socket: TcpStream) -> io::Result<StreamOwned<ClientConnection, TcpStream>> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let mut connection = ClientConnection::new(self.sockets.clone(), name).map_err(io::Error::other)?;
         connection.complete_io(&mut socket)?;
         Ok(StreamOwned::new(connection, socket))
+    }
+}
+
+impl Default for Connector {
+    /// Trusts no certificate, which saves a client of plain HTTP the time to load those of the system.
+    fn default() -> Self {
+        Self::with_roots(&[], None).expect("only an identity can be invalid")
     }
 }
 

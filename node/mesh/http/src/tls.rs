@@ -16,7 +16,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use thiserror::Error;
 
-pub use acceptor::{Acceptor, Handshake};
+pub use acceptor::{Acceptor, Handshake, Reloader, TlsFiles};
 pub use connector::Connector;
 pub use expiry::Expiries;
 
@@ -70,7 +70,7 @@ struct Pem {
 
 impl Pem {
     fn read(path: &Path) -> Result<Self, TlsError> {
-        match logmesh_ingest::text::read_file(path) {
+        match logmesh_text::read_file(path) {
             // Certificates that were copied out of YAML or a web page are indented.
             Ok(text) => {
                 Ok(Self { path: path.to_owned(), bytes: Vec::from_iter(text.lines().map(str::trim)).join("\n").into() })
