@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { admin, eventually, finds, look, nodes, push, run, search } from "./browser.mjs";
+import { accepts, admin, eventually, finds, look, looks, nodes, push, run, search, signIn } from "./browser.mjs";
 
 /** Text that would mean something in HTML, a template, YAML, LogQL or a path. */
 const HOSTILE = `<img src=x onerror="alert(1)">{{ $value }} '#: \\ ../`;
@@ -41,31 +41,6 @@ function records() {
     ...each(30, at => line(30 + at, "backup", "db-2", "copied")),
     line(2, "notes", HOSTILE, HOSTILE),
   ];
-}
-
-function accepts(url, headers) {
-  return eventually(async () => assert((await fetch(`${url}/logmesh/v1/whoami`, { headers })).ok));
-}
-
-async function signIn(open, url, rights, options) {
-  const created = await fetch(`${nodes[0]}/logmesh/v1/tokens?${rights}`, { method: "POST", headers: admin });
-  const { token } = await created.json();
-  await accepts(url, { authorization: `Bearer ${token}` });
-  const page = await open(url, options);
-  await page.fill("#token", token);
-  await page.keyboard.press("Enter");
-  await page.locator(".row").first().waitFor();
-  return page;
-}
-
-/** Looks at the page in light, and in dark at 420 pixels. */
-async function looks(page, name) {
-  await look(page, name);
-  await page.emulateMedia({ colorScheme: "dark" });
-  await page.setViewportSize({ width: 420, height: 900 });
-  await look(page, `${name}-narrow`);
-  await page.setViewportSize({ width: 1440, height: 900 });
-  await page.emulateMedia({ colorScheme: "light" });
 }
 
 function button(within, name) {

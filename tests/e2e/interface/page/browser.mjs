@@ -75,6 +75,33 @@ export async function look(page, name) {
   assert(wide <= 0, `${name}: the page is ${wide} pixels wider than the window`);
 }
 
+/** Looks at the page in light, and in dark at the width of a phone. */
+export async function looks(page, name) {
+  await look(page, name);
+  await page.emulateMedia({ colorScheme: "dark" });
+  await page.setViewportSize({ width: 390, height: 844 });
+  await look(page, `${name}-narrow`);
+  await page.setViewportSize({ width: 1440, height: 900 });
+  await page.emulateMedia({ colorScheme: "light" });
+}
+
+/** Waits until a node knows the token in `headers`. */
+export function accepts(url, headers) {
+  return eventually(async () => assert((await fetch(`${url}/logmesh/v1/whoami`, { headers })).ok));
+}
+
+/** Opens the page of a node with a new token, and waits for its first line. */
+export async function signIn(open, url, rights, options) {
+  const created = await fetch(`${nodes[0]}/logmesh/v1/tokens?${rights}`, { method: "POST", headers: admin });
+  const { token } = await created.json();
+  await accepts(url, { authorization: `Bearer ${token}` });
+  const page = await open(url, options);
+  await page.fill("#token", token);
+  await page.keyboard.press("Enter");
+  await page.locator(".row").first().waitFor();
+  return page;
+}
+
 /** Returns the text in the query field. */
 export const query = page =>
   page.locator("#query").evaluate(field => (field.querySelector(".cm-placeholder") ? "" : field.textContent));

@@ -1,7 +1,7 @@
 // A dashboard of four panels is made with few clicks from the logs of real programs, and then used, changed and shared.
 
 import assert from "node:assert/strict";
-import { admin, eventually, fill, finds, look, nodes, order, run } from "./browser.mjs";
+import { accepts, admin, eventually, fill, finds, look, nodes, order, run } from "./browser.mjs";
 import { loadReal } from "./real.mjs";
 
 const CLICKS_MAX = 20;
@@ -30,8 +30,7 @@ async function call(path, body, headers = admin) {
 }
 
 await run(async open => {
-  for (const url of nodes)
-    await eventually(async () => assert((await fetch(`${url}/logmesh/v1/whoami`, { headers: admin })).ok));
+  for (const url of nodes) await accepts(url, admin);
   const logs = await loadReal();
   const signIn = async (token, path, options) => {
     const page = await open(nodes[0] + path, options);

@@ -1,7 +1,7 @@
 // Everyday questions without LogQL, on logs that are not those of the demo: words, a trace, and reading JSON.
 
 import assert from "node:assert/strict";
-import { choose, copiedBy, eventually, fill, finds, look, nodes, push, query, run, search, settled } from "./browser.mjs";
+import { choose, copiedBy, eventually, fill, finds, look, looks, nodes, push, query, run, search, settled } from "./browser.mjs";
 import { loadReal, TRACE } from "./real.mjs";
 
 /** The browser's clock is 5 hours and 30 minutes ahead of UTC. */
@@ -15,16 +15,6 @@ await run(async open => {
   const tasks = [words, completions, nothing, trace, readJson, accessLog, sameFields, colours, zone, hostile, nested];
   for (const task of tasks) await task(page);
 });
-
-/** Looks at the page in light, and in dark at 420 pixels. */
-async function looks(page, name) {
-  await look(page, name);
-  await page.emulateMedia({ colorScheme: "dark" });
-  await page.setViewportSize({ width: 420, height: 900 });
-  await look(page, `${name}-narrow`);
-  await page.setViewportSize({ width: 1440, height: 900 });
-  await page.emulateMedia({ colorScheme: "light" });
-}
 
 /** Types a search, and waits for its answer, which may have as many lines as the last one. */
 async function ask(page, text, lines) {

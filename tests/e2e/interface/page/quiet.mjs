@@ -1,7 +1,7 @@
 // An alert on a quiet service, a saved field, and paths with merged ids.
 
 import assert from "node:assert/strict";
-import { eventually, finds, look, nodes, push, run, search } from "./browser.mjs";
+import { eventually, finds, look, looks, nodes, push, run, search } from "./browser.mjs";
 
 const button = (within, name) => within.getByRole("button", { name, exact: true });
 const lines = (service_name, texts) => texts.map(line => ({ labels: { service_name }, line }));
@@ -14,16 +14,6 @@ await run(async open => {
   await mergeIds(page);
   await fires(page);
 });
-
-/** Looks at the page in light, and in dark at 390 pixels. */
-async function looks(page, name) {
-  await look(page, name);
-  await page.emulateMedia({ colorScheme: "dark" });
-  await page.setViewportSize({ width: 390, height: 844 });
-  await look(page, `${name}-narrow`);
-  await page.setViewportSize({ width: 1440, height: 900 });
-  await page.emulateMedia({ colorScheme: "light" });
-}
 
 function rule(page) {
   return page.getByRole("region", { name: "Rules" }).locator("li", { hasText: "Billing fails" });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { eventually, look, nodes, push, run } from "./browser.mjs";
+import { eventually, look, looks, nodes, push, run } from "./browser.mjs";
 import { call, newKey, signInAs, startProvider } from "./provider.mjs";
 
 /** @typedef {import("playwright-core").Page} Page */
@@ -34,16 +34,6 @@ async function post(path, value) {
 /** @type {(alert: string, above: number) => Promise<unknown>} */
 const addRule = (alert, above) =>
   post("/loki/api/v1/rules/quick", { name: alert, interval: "1s", rules: [{ alert, search: "card level:error", above }] });
-
-/** Looks at the page in light, and in dark at 390 pixels. @param {Page} page @param {string} name */
-async function looks(page, name) {
-  await look(page, name);
-  await page.emulateMedia({ colorScheme: "dark" });
-  await page.setViewportSize({ width: 390, height: 900 });
-  await look(page, `${name}-narrow`);
-  await page.setViewportSize({ width: 1440, height: 900 });
-  await page.emulateMedia({ colorScheme: "light" });
-}
 
 /** @param {Page} page */
 async function give(page) {

@@ -1,7 +1,7 @@
 // A view that one person saves on one node opens for another person on another node.
 
 import assert from "node:assert/strict";
-import { admin, eventually, look, nodes, run } from "./browser.mjs";
+import { accepts, admin, eventually, look, nodes, run, signIn } from "./browser.mjs";
 import { loadReal } from "./real.mjs";
 
 const NAME = '<img src=x onerror="alert(1)"> Busiest hosts';
@@ -9,17 +9,7 @@ const NAME = '<img src=x onerror="alert(1)"> Busiest hosts';
 await run(async open => {
   for (const url of nodes) await accepts(url, admin);
   const { access } = await loadReal();
-  const signIn = async (url, rights, options) => {
-    const created = await fetch(`${nodes[0]}/logmesh/v1/tokens?${rights}`, { method: "POST", headers: admin });
-    const { token } = await created.json();
-    await accepts(url, { authorization: `Bearer ${token}` });
-    const page = await open(url, options);
-    await page.fill("#token", token);
-    await page.keyboard.press("Enter");
-    await page.locator(".row").first().waitFor();
-    return page;
-  };
-  const anna = await signIn(nodes[0], "right=read&right=save&name=anna");
+  const anna = await signIn(open, nodes[0], "right=read&right=save&name=anna");
   await anna.goto(`${nodes[0]}/?query={service_name="nginx"}&since=2h&view=chart&by=host`);
   await anna.getByRole("button", { name: "Views" }).click();
   await anna.getByText("No views yet").waitFor();
@@ -29,7 +19,7 @@ await run(async open => {
   assert((await fetch(`${nodes[0]}/logmesh/v1/view`, { method: "POST", headers: admin, body })).ok);
   await look(anna, "saved");
 
-  const reader = await signIn(nodes[2], "right=read", { width: 420, colorScheme: "dark" });
+  const reader = await signIn(open, nodes[2], "right=read", { width: 420, colorScheme: "dark" });
   await lists(reader, ["<img", "Elsewhere"]);
   assert.equal(await reader.locator(".views button").count(), 0, "a reader can neither save nor remove");
   await look(reader, "narrow-reader");
@@ -42,7 +32,7 @@ await run(async open => {
   const elsewhere = await reader.getByRole("link", { name: "Elsewhere" }).evaluate(link => link.href);
   assert(elsewhere.startsWith(`${nodes[2]}/?query=`) && !/elsewhere|bank/.test(elsewhere), elsewhere);
 
-  const restricted = await signIn(nodes[0], 'right=read&selector={service_name="api"}');
+  const restricted = await signIn(open, nodes[0], 'right=read&selector={service_name="api"}');
   await restricted.getByRole("button", { name: "Views" }).click();
   await restricted.getByText("No views yet").waitFor();
 
@@ -54,7 +44,7 @@ await run(async open => {
   const dashboard = { name: "Elsewhere", panels: [{ title: "Errors", words: "error" }] };
   for (const [path, content] of Object.entries({ dashboard: { dashboard }, "objects/owners": { owner: "ops", objects } }))
     await fetch(`${nodes[0]}/logmesh/v1/${path}`, { method: "POST", headers: admin, body: JSON.stringify(content) });
-  const editor = await signIn(nodes[0], "right=read&right=save", { width: 390, colorScheme: "dark" });
+  const editor = await signIn(open, nodes[0], "right=read&right=save", { width: 390, colorScheme: "dark" });
   await editor.getByRole("button", { name: "Views" }).click();
   await editor.getByText("from files").waitFor();
   await editor.getByRole("button", { name: "Remove Elsewhere" }).click();
@@ -65,10 +55,6 @@ await run(async open => {
   await anna.getByText("Managed by the files “ops”").waitFor();
   await look(anna, "managed-dashboard");
 });
-
-function accepts(url, headers) {
-  return eventually(async () => assert((await fetch(`${url}/logmesh/v1/whoami`, { headers })).ok));
-}
 
 /** Opens the panel until it has views whose names begin with these words. */
 function lists(page, words) {

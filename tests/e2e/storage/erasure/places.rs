@@ -213,12 +213,7 @@ fn a_text_leaves_the_entries_that_are_dated_ahead() {
 #[test]
 fn the_status_names_entries_so_far_ahead_that_they_may_keep_a_text() {
     let _turn = Weight::Light.turn();
-    let mut mesh = Mesh::start(1, &[]);
-    restart_with_clock(&mut mesh.nodes[0], "+3d");
-    let entry = json!([(now_nanos() + 72 * HOUR_NANOS).to_string(), MARKER.replace('-', "%2D")]);
-    mesh.client(0).push(&json!({ "app": "shop" }), vec![entry]);
-    restart_with_clock(&mut mesh.nodes[0], "+0");
-    delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
+    let mut mesh = delete_a_text_that_is_days_ahead();
     let status = wait_status(&mesh.nodes[0], |status| is_erased(status) || status.contains("erased; see below"));
     assert!(!is_erased(&status) && status.contains("more than a day ahead"), "{status}");
 
@@ -253,12 +248,7 @@ fn a_text_that_an_absent_node_has_dated_ahead_keeps_its_deletion_in_doubt() {
 #[test]
 fn a_deletion_stays_in_doubt_between_the_parts_of_a_restore() {
     let _turn = Weight::Light.turn();
-    let mut mesh = Mesh::start(1, &[]);
-    restart_with_clock(&mut mesh.nodes[0], "+3d");
-    let entry = json!([(now_nanos() + 72 * HOUR_NANOS).to_string(), MARKER.replace('-', "%2D")]);
-    mesh.client(0).push(&json!({ "app": "shop" }), vec![entry]);
-    restart_with_clock(&mut mesh.nodes[0], "+0");
-    delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
+    let mesh = delete_a_text_that_is_days_ahead();
     wait_status(&mesh.nodes[0], |status| status.contains("erased; see below"));
     let backup = mesh.directory().join("backup").display().to_string();
     mesh.client(0).run(&format!("backup --to {backup}"));
@@ -294,6 +284,16 @@ fn delete_without_the_holder_of(line: &str) -> Mesh {
         let reply = mesh.client(0).get_with("/loki/api/v1/query_range", &parameters).ok()?;
         (reply.header("logmesh-complete") == Some("true") && reply.text().contains(line)).then_some(())
     });
+    mesh
+}
+
+fn delete_a_text_that_is_days_ahead() -> Mesh {
+    let mut mesh = Mesh::start(1, &[]);
+    restart_with_clock(&mut mesh.nodes[0], "+3d");
+    let entry = json!([(now_nanos() + 72 * HOUR_NANOS).to_string(), MARKER.replace('-', "%2D")]);
+    mesh.client(0).push(&json!({ "app": "shop" }), vec![entry]);
+    restart_with_clock(&mut mesh.nodes[0], "+0");
+    delete(&mesh.nodes[0], "--text - --now --yes", MARKER).unwrap();
     mesh
 }
 
