@@ -9,10 +9,12 @@ mod known;
 mod rewrite;
 
 use std::collections::BTreeMap;
+use std::iter::repeat;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use backon::Retryable;
 use logmesh_api::rules::Drops;
 use logmesh_ingest::{Accepted, BodyError, Limits, Order, Rejected, Untimely, decode_unsplit};
 use logmesh_protocol::time::Timestamp;
@@ -210,17 +212,13 @@ impl Intake {
         decode: impl Fn(&Limits, Timestamp) -> Result<Accepted, BodyError> + Send + Sync + 'static,
     ) -> Result<Stored, IntakeError> {
         let decode = Arc::new(decode);
-        loop {
-            let attempt = async {
-                let (mut admitted, decode) = (self.admit(delivery.clone())?, decode.clone());
-                admitted.body_bytes = bytes;
-                admitted.share.grow(2 * bytes).await?;
-                self.store(admitted, move |limits, now| decode(limits, now)).await
-            };
-            let outcome = attempt.await;
-            let Some(pause) = outcome.as_ref().err().and_then(IntakeError::retry_after) else { return outcome };
-            tokio::time::sleep(pause.min(PAUSE_MAX)).await;
-        }
+        let attempt = || async {
+            let (mut admitted, decode) = (self.admit(delivery.clone())?, decode.clone());
+            admitted.body_bytes = bytes;
+            admitted.share.grow(2 * bytes).await?;
+            self.store(admitted, move |limits, now| decode(limits, now)).await
+        };
+        attempt.retry(repeat(PAUSE_MAX)).adjust(|error, longest| Some(error.retry_after()?.min(longest?))).await
     }
 
     /// Makes the checks that need no records. Callers use it before they read a body.

@@ -1,7 +1,9 @@
 //! Takes `node.zone` from a label of the host. Without an answer, a node keeps its zone, because a change moves data.
 
+use std::iter::repeat;
 use std::time::Duration;
 
+use backon::Retryable;
 use data_encoding::HEXLOWER;
 use futures::FutureExt;
 use logmesh_kubernetes::Api;
@@ -9,7 +11,7 @@ use logmesh_protocol::codec;
 use logmesh_protocol::member::ZONE_BYTES_MAX;
 use logmesh_runtime::jobs::Outcome;
 use logmesh_settings::config::{Config, check_node_name};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::{ASK_EVERY, get_node};
@@ -24,14 +26,10 @@ pub(in crate::shell) async fn take(config: &mut Config, saved: Option<String>) -
         warn!("kubernetes.zone_label has no effect outside a pod");
         return None;
     };
-    let deadline = Instant::now() + if saved.is_some() { RESTART_WAIT } else { FIRST_WAIT };
-    let mut found = Err("the API server has not answered in time".to_owned());
-    while let Ok(answer) = timeout_at(deadline, read(&api, config)).await {
-        found = answer;
-        if found.is_ok() || saved.is_some() || timeout_at(deadline, sleep(RETRY_PAUSE)).await.is_err() {
-            break;
-        }
-    }
+    let mut failure = "the API server has not answered in time".to_owned();
+    let asking = (|| read(&api, config)).retry(repeat(RETRY_PAUSE)).when(|_| saved.is_none());
+    let asking = asking.notify(|latest, _| failure.clone_from(latest));
+    let found = timeout(if saved.is_some() { RESTART_WAIT } else { FIRST_WAIT }, asking).await.unwrap_or(Err(failure));
     config.own.zone = found.clone().ok().flatten().or(saved).unwrap_or_default();
     match found {
         Ok(Some(_)) => info!(zone = config.own.zone, "took the zone from the host"),

@@ -15,6 +15,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use backon::{ExponentialBuilder, Retryable};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -255,21 +256,14 @@ impl S3 {
     where
         F: Future<Output = object_store::Result<T>>,
     {
-        let (start, mut pause) = (Instant::now(), FIRST_PAUSE);
-        loop {
-            let error = match transport::watch(patience.timeout, attempt()).await {
-                Ok(Ok(value)) => return Ok(value),
-                Ok(Err(error)) => convert(&error),
-                Err(stalled) => stalled,
-            };
-            self.counts.lock().failures += u64::from(!matches!(error, BucketError::NotFound(_)));
-            let wait = pause.mul_f64(rand::random_range(0.5..1.0));
-            if !error.is_transient() || start.elapsed() + wait > patience.retry_for {
-                return Err(error);
-            }
-            tokio::time::sleep(wait).await;
-            pause = (pause * 2).min(PAUSE_MAX);
-        }
+        let watched = || async {
+            let outcome = transport::watch(patience.timeout, attempt()).await;
+            let outcome = outcome.and_then(|outcome| outcome.map_err(|error| convert(&error)));
+            self.counts.lock().failures += u64::from(!matches!(outcome, Ok(_) | Err(BucketError::NotFound(_))));
+            outcome
+        };
+        let (start, retry) = (Instant::now(), watched.retry(PAUSES).when(BucketError::is_transient));
+        retry.adjust(|_, pause| pause.filter(|pause| start.elapsed() + *pause <= patience.retry_for)).await
     }
 
     fn key(&self, name: &str) -> Result<Path, BucketError> {
@@ -342,5 +336,9 @@ const PART_BYTES: u64 = 32 << 20;
 /// Maximum number of parts in S3. The parts of a file that would have more are larger.
 const PARTS_MAX: u64 = 10_000;
 const PIECE_BYTES: usize = 256 << 10;
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The jitter makes each pause up to twice as long.
+const PAUSES: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(50))
+    .with_max_delay(Duration::from_millis(2500))
+    .with_jitter()
+    .without_max_times();

@@ -1,14 +1,16 @@
 //! `logmesh token`: creates, lists and revokes the tokens of clients.
 
 use std::io::Write;
+use std::iter::repeat;
 use std::time::{Duration, Instant};
 
+use backon::BlockingRetryable;
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use logmesh_api::tokens::{Grant, NewToken, PATH};
 use logmesh_settings::config::parse_duration;
 
-use super::client::{Answer, Client, ClientError, Target};
+use super::client::{ClientError, Target};
 use super::output::{printable, stderr, stdout, table};
 use super::{Exit, Failure};
 
@@ -93,9 +95,7 @@ impl Create {
         ] {
             parameters.extend(values.iter().map(|value| (name, value.as_str())));
         }
-        let (client, answer) = self.send(&parameters)?;
-        let answer = answer.accepted(&client).map_err(Failure::of_arguments)?;
-        let created: NewToken = answer.json(&client)?;
+        let created = self.send(&parameters).map_err(Failure::of_arguments)?;
         // Browsers do not send the fragment, so no proxy can log it.
         let page = self.link.map(|page| format!("{}/#token=", page.trim_end_matches('/'))).unwrap_or_default();
         writeln!(stdout(), "{page}{}", printable(&created.token))?;
@@ -104,20 +104,17 @@ impl Create {
         Ok(Exit::Done)
     }
 
-    fn send(&self, parameters: &[(&str, &str)]) -> Result<(Client, Answer), ClientError> {
+    /// Waits for a starting node, which may not have written its admin token or its certificate yet.
+    fn send(&self, parameters: &[(&str, &str)]) -> Result<NewToken, ClientError> {
+        use ClientError::{Credentials, Refused, Unreachable};
         let deadline = Instant::now() + self.wait;
-        loop {
-            let client = self.target.client(ANSWER_TIMEOUT);
-            let outcome = client.and_then(|client| client.post(PATH, parameters, &[], b"").map(|it| (client, it)));
-            let is_starting = match &outcome {
-                Ok((_, answer)) => answer.status == 503,
-                Err(error) => matches!(error, ClientError::Credentials(_) | ClientError::Unreachable { .. }),
-            };
-            if !is_starting || Instant::now() >= deadline {
-                return outcome;
-            }
-            std::thread::sleep(WAIT_PAUSE);
-        }
+        let send = || {
+            let client = self.target.client(ANSWER_TIMEOUT)?;
+            client.post(PATH, parameters, &[], b"")?.accepted(&client)?.json(&client)
+        };
+        let is_starting =
+            |error: &_| matches!(error, Credentials(_) | Unreachable { .. } | Refused { status: 503, .. });
+        send.retry(repeat(WAIT_PAUSE)).when(|error| is_starting(error) && Instant::now() < deadline).call()
     }
 }
 

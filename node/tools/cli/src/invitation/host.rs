@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
+use std::iter::repeat;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use backon::BlockingRetryable;
 use clap::Args;
 use logmesh_access::TOKEN_FILE;
 use logmesh_api::status::{self, MemberState, Status};
@@ -102,12 +104,8 @@ impl Host {
     /// Returns the state of the node. Waits for the service, because it may just have been installed.
     pub(crate) fn running(&self) -> Result<Status, Failure> {
         let deadline = Instant::now() + if self.is_service() { START_TIMEOUT } else { Duration::ZERO };
-        loop {
-            match self.ask(status::PATH) {
-                Err(ClientError::Unreachable { .. }) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
-                answer => return Ok(answer?),
-            }
-        }
+        let is_starting = |error: &_| matches!(error, ClientError::Unreachable { .. }) && Instant::now() < deadline;
+        Ok((|| self.ask(status::PATH)).retry(repeat(POLL_INTERVAL)).when(is_starting).call()?)
     }
 
     /// Returns whether the running node requires tokens. The file cannot tell, because flags override it.
