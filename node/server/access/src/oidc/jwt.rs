@@ -1,5 +1,6 @@
 //! Verifies the signatures of JSON Web Tokens (RFC 7515, RFC 7518). Accepts only algorithms with public keys, and never
-//! uses a key or a URL from the token itself.
+//! uses a key or a URL from the token itself. It calls ring directly, because jsonwebtoken needs either aws-lc or a
+//! second implementation of RSA and the curves, which accepts keys of 1,024 bits.
 
 use data_encoding::BASE64URL_NOPAD;
 use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
