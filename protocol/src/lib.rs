@@ -28,6 +28,6 @@ pub mod retention;
 pub mod version;
 
 pub use logmesh_base::{
-    batch, captures, codec, condition, id, ledger, merkle, pace, reading, record, rows, segment, selection, seq_set,
-    time, varint,
+    batch, captures, codec, condition, id, ledger, merkle, moved, pace, reading, record, rows, segment, selection,
+    seq_set, time, varint,
 };

@@ -18,9 +18,10 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use futures::stream::{SplitSink, SplitStream};
 use futures::{SinkExt, StreamExt};
-use logmesh_logql::{self as logql, Direction, Encoding, Expr, Merge, MergedEntry, Plan, QueryParams};
+use logmesh_logql::{self as logql, Direction, Encoding, Expr, Merge, MergedEntry, Plan, QueryParams, StreamMatcher};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::Completeness;
+use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{Follow, MeshTail, TailEvent};
 use logmesh_runtime::clock::Clock;
@@ -63,6 +64,8 @@ pub(super) async fn tail(
 /// The parameters of a tail.
 struct TailRequest {
     caller: Caller,
+    /// The selector of the caller. Unlike that of a query, it does not match the labels that have become metadata.
+    allowed: Option<StreamMatcher>,
     tenant: String,
     expr: Expr,
     start: Timestamp,
@@ -80,10 +83,13 @@ impl TailRequest {
         let Expr::Log(mut log) = expr else {
             return Err(Refused::bad_request("parameter query: must be a log query, not a metric query"));
         };
-        if let Some(selector) = caller.grant().streams() {
-            let selector = logql::parse_selector(selector).map_err(|error| bad(&error))?;
-            log.selector.matchers.extend_from_slice(&selector.selector().matchers);
-        }
+        let allowed = caller
+            .grant()
+            .streams()
+            .map(|text| logql::parse_selector(text))
+            .transpose()
+            .map_err(|error| bad(&error))?;
+        log.selector.matchers.extend(allowed.iter().flat_map(|allowed| allowed.selector().matchers.clone()));
         let delay = params.number("delay_for")?.unwrap_or(0);
         if delay > DELAY_SECONDS_MAX {
             let message = format!("parameter delay_for: {delay} is above the maximum of {DELAY_SECONDS_MAX} seconds");
@@ -104,6 +110,7 @@ impl TailRequest {
         let request = Self {
             tenant: caller.tenant()?,
             caller,
+            allowed,
             expr: Expr::Log(log),
             start,
             limit,
@@ -117,6 +124,10 @@ impl TailRequest {
             if runs { Ok(()) } else { Err(Refused::bad_request("parameter query: cannot be used in a tail")) }
         })?;
         Ok(request)
+    }
+
+    fn may_read(&self, stream: &Labels) -> bool {
+        self.allowed.as_ref().is_none_or(|allowed| allowed.matches(stream))
     }
 
     fn plan(&self, start: Timestamp, direction: Direction, limit: u32) -> Result<Plan, Refused> {
@@ -231,7 +242,8 @@ struct Session<'a> {
 impl Session<'_> {
     async fn on_event(&mut self, event: TailEvent) {
         match event {
-            TailEvent::Update(update) => {
+            TailEvent::Update(mut update) => {
+                update.dropped.named.retain(|(stream, _)| self.request.may_read(stream));
                 self.app.metrics.tail_dropped.inc_by(update.dropped.count);
                 self.buffer.add_dropped(update.dropped);
                 if let Some(partial) = update.partial {
@@ -301,7 +313,8 @@ impl Session<'_> {
     }
 
     fn add(&mut self, entries: Vec<MergedEntry>) {
-        entries.into_iter().for_each(|entry| self.buffer.add(entry, Instant::now()));
+        let allowed = entries.into_iter().filter(|entry| self.request.may_read(&entry.stream));
+        allowed.for_each(|entry| self.buffer.add(entry, Instant::now()));
     }
 
     /// Sends all entries that are due. Returns false if the client has disconnected or timed out.

@@ -13,6 +13,7 @@ pub mod format;
 pub mod id;
 pub mod ledger;
 pub mod merkle;
+pub mod moved;
 pub mod pace;
 pub mod reading;
 pub mod record;

@@ -1,6 +1,6 @@
 //! The facts that a selector and the indexes of labels exchange, so that a scan need not test each stream.
 
-/// A label that all selected streams have. Other streams may have it, too.
+/// A label that all selected streams have, unless they [may lack](crate::moved::may_lack) it. Other streams may have it, too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Required {
     /// The name of the label.

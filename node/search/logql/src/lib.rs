@@ -78,7 +78,7 @@ pub use runner::{
     Counter, EntryReader, FIXED_KEYS_BYTES_MAX, FieldEntry, FieldReader, FieldSample, FieldScan, Implied, Layer,
     Picker, ReadEntry, ReadField, Runner, Stats, label_of, lines_bytes, rows_within, unwrapped,
 };
-pub use selector::StreamMatcher;
+pub use selector::{StreamMatcher, required_by_all, selected, unselected};
 pub use series_labels::SeriesLabels;
 pub use spelling::{class_spelling, id_spelling, is_absent, usual_spelling};
 pub use summary::Summary;

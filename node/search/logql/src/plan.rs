@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_base::record::Labels;
-use logmesh_base::selection::Required;
 use logmesh_base::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -235,20 +234,14 @@ impl Part {
         }
     }
 
-    /// Returns whether the part needs a stream with these labels.
+    /// Returns whether the part may need records of a stream with these labels.
     pub fn matches(&self, labels: &Labels) -> bool {
-        self.matchers.iter().any(|matcher| matcher.matches(labels))
+        self.matchers.iter().any(|matcher| matcher.may_match(labels))
     }
 
     /// Returns the selectors of the streams that the part needs.
     pub fn selectors(&self) -> &[StreamMatcher] {
         &self.matchers
-    }
-
-    /// Returns labels that all matching streams have.
-    pub fn required(&self) -> Vec<Required> {
-        let each = self.matchers.iter().map(|matcher| matcher.required().to_vec());
-        each.reduce(|all, one| all.into_iter().filter(|label| one.contains(label)).collect()).unwrap_or_default()
     }
 
     /// Returns whether the caller should provide the newest rows first. As soon as the result is full,

@@ -1,9 +1,13 @@
 //! Compiled matchers for the labels of streams and for label filters.
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::OnceLock;
 
-use logmesh_base::record::Labels;
+use logmesh_base::moved::{self, MOVED_LABELS, may_lack};
+use logmesh_base::record::{Labels, metadata_pairs};
+use logmesh_base::rows::Rows;
 use logmesh_base::selection::{Known, Required};
 use logmesh_template::regexes::{TextRegex, anchored};
 
@@ -25,9 +29,31 @@ impl StreamMatcher {
         Ok(Self { selector: selector.clone(), tests, required: OnceLock::new() })
     }
 
-    /// Returns whether the selector matches a stream with these labels.
+    /// Returns whether the selector matches exactly these labels. To select records, use [`StreamMatcher::may_match`].
     pub fn matches(&self, labels: &Labels) -> bool {
         self.tests.iter().all(|test| test.matches(labels.value(&test.name).unwrap_or_default()))
+    }
+
+    /// Returns whether the selector matches all records of a stream or, if it [is open](StreamMatcher::is_open), perhaps some.
+    pub fn may_match(&self, labels: &Labels) -> bool {
+        self.tests.iter().all(|test| match labels.value(&test.name) {
+            Some(value) => test.matches(value),
+            None => test.matches("") || may_lack(labels, &test.name),
+        })
+    }
+
+    /// Returns whether each record of a stream decides, because a label of the selector has become metadata.
+    pub fn is_open(&self, labels: &Labels) -> bool {
+        labels.value(MOVED_LABELS).is_some()
+            && self.tests.iter().any(|test| may_lack(labels, &test.name))
+            && self.may_match(labels)
+    }
+
+    /// Returns whether the selector matches the labels with which a record was sent. It needs the whole metadata.
+    pub fn matches_record(&self, labels: &Labels, metadata: &[u8]) -> bool {
+        let pairs = metadata_pairs(metadata);
+        let moved = |name: &str| moved::value(&pairs, name).filter(|_| may_lack(labels, name));
+        self.tests.iter().all(|it| it.matches(labels.value(&it.name).or_else(|| moved(&it.name)).unwrap_or_default()))
     }
 
     /// Returns whether the selector matches, or `None` if that depends on a label for which `value_of` returns `None`.
@@ -53,7 +79,7 @@ impl StreamMatcher {
         decision
     }
 
-    /// Returns labels that all matching streams have.
+    /// Returns labels with which all matching records were sent.
     pub fn required(&self) -> &[Required] {
         let of = |Matcher { name, op, value }: &Matcher| match op {
             MatchOp::Equal if !value.is_empty() => Some(Required::one_of(name, [value])),
@@ -77,6 +103,28 @@ impl StreamMatcher {
     pub(crate) fn matches_empty_everywhere(&self) -> bool {
         self.tests.iter().all(|test| test.matches(""))
     }
+}
+
+/// Returns labels with which the records of each of these selectors were sent.
+pub fn required_by_all(selectors: &[StreamMatcher]) -> Vec<Required> {
+    let each = selectors.iter().map(|selector| selector.required().to_vec());
+    each.reduce(|all, one| all.into_iter().filter(|label| one.contains(label)).collect()).unwrap_or_default()
+}
+
+/// Returns the rows of [open](StreamMatcher::is_open) streams that match none of these selectors.
+pub fn unselected(selectors: &[StreamMatcher], rows: &Rows) -> BTreeSet<usize> {
+    let mut found = BTreeSet::new();
+    for stream in rows.streams.iter().filter(|stream| selectors.iter().any(|it| it.is_open(&stream.labels))) {
+        let matches = |row: usize| selectors.iter().any(|it| it.matches_record(&stream.labels, rows.metadata_of(row)));
+        found.extend(stream.rows.clone().filter(|row| !matches(*row)));
+    }
+    found
+}
+
+/// Returns `rows` without the [`unselected`] ones.
+pub fn selected<'a>(selectors: &[StreamMatcher], rows: &'a Rows) -> Cow<'a, Rows> {
+    let others = unselected(selectors, rows);
+    if others.is_empty() { Cow::Borrowed(rows) } else { Cow::Owned(rows.without(&others)) }
 }
 
 impl fmt::Display for StreamMatcher {

@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
 use logmesh_logql::StreamMatcher;
+use logmesh_protocol::moved::{MOVED_LABELS, covers};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::selection::Known;
@@ -109,7 +110,12 @@ impl<'a> Listed<'a> {
 
 impl Choice<'_> {
     fn decide<'a>(self, known: &dyn Fn(&str) -> Known<'a>) -> Option<bool> {
-        let each = Vec::from_iter(self.selectors.iter().map(|selector| selector.decide_for_all(known)));
+        let as_sent = |name: &str| match (known(name), known(MOVED_LABELS)) {
+            (Known::Value(""), Known::Value(mark)) if !covers(mark, name) => Known::Value(""),
+            (Known::Value(""), _) => Known::Nothing,
+            (other, _) => other,
+        };
+        let each = Vec::from_iter(self.selectors.iter().map(|selector| selector.decide_for_all(&as_sent)));
         let is_wanted = each.is_empty() || each.contains(&Some(true));
         match self.allowed.map_or(Some(true), |allowed| allowed.decide_for_all(known)) {
             allowed if is_wanted || allowed == Some(false) => allowed,

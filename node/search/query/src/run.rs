@@ -5,6 +5,7 @@ mod experiment;
 mod export;
 mod fields;
 mod footprints;
+mod open;
 mod quality;
 mod slots;
 mod spans;
@@ -17,13 +18,13 @@ use logmesh_analysis::compare::{Comparison, SampleRunner};
 use logmesh_analysis::miner::PatternRunner;
 use logmesh_logql::{
     Budget, Counter, EvalError, Expr, Fingerprint, Part, PartScan, Runner, StreamMatcher, parse, parse_selector,
+    required_by_all,
 };
 use logmesh_protocol::condition::Condition;
 use logmesh_protocol::query::Selection;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Counting, LineTest, LineText, Rows};
 use logmesh_protocol::segment::SegmentId;
-use logmesh_protocol::selection::Required;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::limits::{Limit, Readers};
@@ -122,8 +123,10 @@ struct Run<'a> {
 /// Which rows to read.
 struct RowRequest<'a> {
     range: TimeRange,
-    matches: &'a (dyn Fn(&Labels) -> bool + Sync),
-    required: &'a [Required],
+    /// A record must match one of these, if there are any.
+    selectors: &'a [StreamMatcher],
+    /// A further test for the streams that may match.
+    accepts: &'a (dyn Fn(&Labels) -> bool + Sync),
     tests: &'a [LineTest<'a>],
     condition: Option<&'a Condition>,
     newest_first: bool,
@@ -134,12 +137,12 @@ struct RowRequest<'a> {
 
 impl<'a> RowRequest<'a> {
     /// Requests all lines of the matching streams, the oldest first.
-    fn new(range: TimeRange, matches: &'a (dyn Fn(&Labels) -> bool + Sync)) -> Self {
-        let (required, tests, condition, newest_first, counting) = Default::default();
+    fn new(range: TimeRange, selectors: &'a [StreamMatcher]) -> Self {
+        let (tests, condition, newest_first, counting) = Default::default();
         Self {
             range,
-            matches,
-            required,
+            selectors,
+            accepts: &|_| true,
             tests,
             condition,
             newest_first,
@@ -235,19 +238,17 @@ impl Run<'_> {
 
     fn read(&self, part: &Part, scan: &PartScan<'_>, lines: LineText<'_>) -> Result<(Runner, ReadStats), String> {
         let counter = scan.counter(self.cancelled).map_err(|error| error.to_string())?;
-        let matches = |labels: &Labels| {
-            let matches = part.matches(labels);
-            self.read_streams.iter().filter(|_| matches).for_each(|streams| streams.add(labels));
-            matches
-        };
         let wanted = RowRequest {
-            required: &part.required(),
+            accepts: &|labels| {
+                self.read_streams.iter().for_each(|streams| streams.add(labels));
+                true
+            },
             condition: Some(scan.condition()),
             tests: &scan.line_tests(self.cancelled),
             newest_first: part.newest_first(),
             lines,
             counting: counter.as_ref().map(|counter| counter as &dyn Counting),
-            ..RowRequest::new(part.range(), &matches)
+            ..RowRequest::new(part.range(), part.selectors())
         };
         counter.as_ref().map_or_else(|| self.pick(scan, &wanted), |counter| self.count(scan, counter, &wanted))
     }
@@ -297,8 +298,7 @@ impl Run<'_> {
     fn scan(&self, wanted: &RowRequest<'_>, mut receiver: Receiver<'_, '_>) -> Result<ReadStats, String> {
         let mut read = ReadStats::default();
         for tenant in self.tenants {
-            let scanned = self.scan_tenant(tenant, wanted, &mut receiver)?;
-            self.account(&mut read, scanned)?;
+            self.scan_all_streams(tenant, wanted, &mut receiver, &mut read)?;
         }
         Ok(read)
     }
@@ -355,10 +355,11 @@ impl Run<'_> {
         let tagger = Tagger::new(tenant, self.tenants);
         let mask = self.masks.mask(tenant, wanted.range).map(|mask| mask.until(self.cancelled));
         let bytes_max = self.readers.max(Limit::ScannedBytes);
+        let is_wanted = |labels: &Labels| may_match(wanted.selectors, labels) && (wanted.accepts)(labels);
         let request = ScanRequest {
             only: Some(self.only),
-            matches: &|labels| self.may_read(labels) && tagger.with(labels, wanted.matches),
-            required: &tagger.stored(wanted.required),
+            matches: &|labels| self.may_read(labels) && tagger.with(labels, is_wanted),
+            required: &tagger.stored(&required_by_all(wanted.selectors)),
             tests: wanted.tests,
             condition: wanted.condition,
             newest_first: wanted.newest_first,
@@ -381,6 +382,7 @@ impl Run<'_> {
         if self.cancelled.is_raised() { Err(EvalError::Interrupted.to_string()) } else { Ok(()) }
     }
 
+    /// A client with a selector reads only the streams that have its labels, because any sender can choose metadata.
     fn may_read(&self, labels: &Labels) -> bool {
         self.selector.as_ref().is_none_or(|selector| selector.matches(labels))
     }
@@ -388,12 +390,10 @@ impl Run<'_> {
     fn volume(&self, query: &VolumeQuery) -> Result<Scanned, String> {
         let selector = query.selector.as_deref().map(parse_selector).transpose().map_err(|error| error.to_string())?;
         let sums = Mutex::new((VolumeMerge::new(query), self.budget.lease()));
-        let matches = |labels: &Labels| selector.as_ref().is_none_or(|selector| selector.matches(labels));
         let wanted = RowRequest {
-            required: selector.as_ref().map(StreamMatcher::required).unwrap_or_default(),
             lines: LineText::Lengths,
             counting: Some(query),
-            ..RowRequest::new(query.range, &matches)
+            ..RowRequest::new(query.range, selector.as_slice())
         };
         let add = |rows: &Rows| {
             let (merge, lease) = &mut *sums.lock();
@@ -409,15 +409,10 @@ impl Run<'_> {
         let Expr::Log(log) = parse(&query.query).map_err(|error| error.to_string())? else {
             return Err("patterns need a log query, not a metric query".to_owned());
         };
-        let selector = StreamMatcher::new(&log.selector).map_err(|error| error.to_string())?;
+        let selectors = [StreamMatcher::new(&log.selector).map_err(|error| error.to_string())?];
         let runner = PatternRunner::new(&log, query.range, query.step).map_err(|error| error.to_string())?;
         let mut runner = runner.until(self.cancelled);
-        let matches = |labels: &Labels| selector.matches(labels);
-        let wanted = RowRequest {
-            required: selector.required(),
-            counting: Some(&EachEntry),
-            ..RowRequest::new(query.range, &matches)
-        };
+        let wanted = RowRequest { counting: Some(&EachEntry), ..RowRequest::new(query.range, &selectors) };
         let mut read = self.rows(&wanted, &mut |rows, _| {
             runner.add_rows(rows).map(|()| ControlFlow::Continue(())).map_err(|error| error.to_string())
         })?;
@@ -433,8 +428,8 @@ impl Run<'_> {
         let (mut runner, scan) = SampleRunner::new(comparison, self.cancelled)?;
         let mut all = ReadStats::default();
         for range in comparison.ranges() {
-            let matches = |labels: &Labels| scan.matches(labels);
-            let wanted = RowRequest { tests: &scan.line_tests(self.cancelled), ..RowRequest::new(range, &matches) };
+            let wanted =
+                RowRequest { tests: &scan.line_tests(self.cancelled), ..RowRequest::new(range, scan.selectors()) };
             all.add(self.rows(&wanted, &mut |rows, _| {
                 runner.add_rows(rows, range).map(ControlFlow::Continue).map_err(|error| error.to_string())
             })?);
@@ -449,13 +444,14 @@ impl Run<'_> {
         let mut regexes = logmesh_logql::RegexAllowance::default();
         let parsed: Result<Vec<StreamMatcher>, _> = selectors.iter().map(|text| regexes.parse_selector(text)).collect();
         let selectors = parsed.map_err(|error| error.to_string())?;
-        let required = if let [selector] = &selectors[..] { selector.required() } else { &[] };
+        let required = &required_by_all(&selectors);
         let mut read = ReadStats::default();
         for tenant in self.tenants {
             let tagger = Tagger::new(tenant, self.tenants);
             let mask = self.masks.mask(tenant, range).map(|mask| mask.until(self.cancelled));
             let required = &tagger.stored(required);
-            let (mut rest, mut count) = (self.ids, FIRST_SEGMENTS);
+            let (mut rest, mut count, mut open) = (self.ids, FIRST_SEGMENTS, BTreeSet::new());
+            let mut open_bytes = 0;
             let (request, is_plain) = (StreamRequest { tenant, range, required }, self.tenants.len() == 1);
             let hiding = mask.as_ref().map(|mask| mask as &dyn Hiding);
             let choice = Choice { selectors: &selectors, allowed: self.selector.as_ref(), hiding };
@@ -465,15 +461,18 @@ impl Run<'_> {
                 let (mut maybe_deleted, mut charged, mut met) = (BTreeSet::new(), lease.charge(found.size_bytes()), 1);
                 let mut add = |labels: &Labels, tagged: &Labels| {
                     met += 1;
-                    let is_wanted = selectors.is_empty() || selectors.iter().any(|selector| selector.matches(tagged));
-                    if charged.is_err() || !is_wanted || !self.may_read(labels) || found.has(tagged) {
+                    if charged.is_err() || !may_match(&selectors, tagged) || !self.may_read(labels) || found.has(tagged)
+                    {
                         return;
                     }
                     match &mask {
+                        _ if open::is_open(&selectors, tagged) => {
+                            open_bytes += if open.insert(tagged.clone()) { tagged.size_bytes() } else { 0 }
+                        }
                         Some(mask) if mask.may_hide_within(labels, range) => _ = maybe_deleted.insert(labels.clone()),
                         Some(_) | None => found.add(tagged),
                     }
-                    charged = lease.charge(found.size_bytes());
+                    charged = lease.charge(found.size_bytes() + open_bytes);
                 };
                 let mut sink = |labels: &Labels| tagger.with(labels, |tagged| add(labels, tagged));
                 read.add_missing(self.store.streams(request, ids, &mut sink));
@@ -487,10 +486,17 @@ impl Run<'_> {
                     streams.iter().for_each(|labels| tagger.with(labels, |tagged| found.add(tagged)));
                 }
             }
+            if !open.is_empty() {
+                self.with_matches((tenant, range), &selectors, &open, &mut read)?.iter().for_each(|it| found.add(it));
+            }
         }
         let (outcome, is_cut) = found.finish()?;
         Ok(Scanned { report: Some(Report { is_cut, ..Report::default() }), ..read.with(outcome) })
     }
+}
+
+fn may_match(selectors: &[StreamMatcher], labels: &Labels) -> bool {
+    selectors.is_empty() || selectors.iter().any(|selector| selector.may_match(labels))
 }
 
 /// Takes `count` sorted segments, and the rest of their last window, which has one index, unless that is too much more.

@@ -3,8 +3,11 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_logql::{StreamMatcher, parse_selector};
+use logmesh_protocol::moved::as_sent;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Counting, Rows, StreamRows};
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -119,6 +122,7 @@ impl VolumeCell {
 /// Adds up volumes: a scanning node adds its rows, and the coordinator adds the series of all nodes.
 pub(crate) struct VolumeMerge {
     query: VolumeQuery,
+    selector: Option<StreamMatcher>,
     groups: HashMap<Vec<(String, String)>, HashMap<u32, VolumeCell>>,
     groups_bytes: usize,
     cells: usize,
@@ -127,12 +131,13 @@ pub(crate) struct VolumeMerge {
 impl VolumeMerge {
     /// Starts with empty sums.
     pub(crate) fn new(query: &VolumeQuery) -> Self {
-        Self { query: query.clone(), groups: HashMap::new(), groups_bytes: 0, cells: 0 }
+        let selector = query.selector.as_deref().and_then(|text| parse_selector(text).ok());
+        Self { query: query.clone(), selector, groups: HashMap::new(), groups_bytes: 0, cells: 0 }
     }
 
     /// Adds rows, which must lie within the range. Only the lengths of their lines are used.
     pub(crate) fn add_rows(&mut self, rows: &Rows) -> Result<(), String> {
-        for stream in &rows.streams {
+        for stream in &self.streams_of(rows) {
             let cells = self.cells_of(rows, stream);
             for group in groups_of(&stream.labels, &self.query.grouping) {
                 self.add_cells(group, &cells)?;
@@ -144,7 +149,7 @@ impl VolumeMerge {
     /// Subtracts the rows that the series have counted too often. Ignores those outside the range.
     pub(crate) fn subtract(&mut self, rows: &Rows) {
         let TimeRange { start, end } = self.query.range;
-        for stream in &rows.streams {
+        for stream in &self.streams_of(rows) {
             let place =
                 |border| stream.rows.start + rows.timestamps[stream.rows.clone()].partition_point(|it| *it < border);
             let cells = self.cells_of(rows, &StreamRows { rows: place(start)..place(end), ..stream.clone() });
@@ -180,6 +185,23 @@ impl VolumeMerge {
         let mut series: Vec<_> = series.collect();
         series.sort_unstable_by(|a, b| a.group.cmp(&b.group));
         series
+    }
+
+    /// Returns the streams of `rows`. Records that a selector has matched by moved labels are grouped by these, too.
+    fn streams_of(&self, rows: &Rows) -> Vec<StreamRows> {
+        let selector = self.selector.as_ref().filter(|_| self.query.grouping != Grouping::Streams);
+        let mut streams = Vec::with_capacity(rows.streams.len());
+        for stream in &rows.streams {
+            let sent = |row: usize| {
+                let labels = Arc::new(as_sent(&stream.labels, rows.metadata_of(row))?);
+                Some(StreamRows { labels, rows: row..row + 1 })
+            };
+            match selector.is_some_and(|selector| selector.is_open(&stream.labels)) {
+                true => streams.extend(stream.rows.clone().filter_map(sent)),
+                false => streams.push(stream.clone()),
+            }
+        }
+        streams
     }
 
     fn add_cells(&mut self, group: Vec<(String, String)>, cells: &[(u32, VolumeCell)]) -> Result<(), String> {
@@ -259,8 +281,6 @@ const LENGTHS_BYTES: usize = 6;
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     fn labels(text: &str) -> Labels {

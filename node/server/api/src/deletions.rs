@@ -1,8 +1,7 @@
 //! Delete requests in Loki's format, and the progress of their erasure.
 
-use logmesh_base::record::Labels;
 use logmesh_base::time::Timestamp;
-use logmesh_logql::{LabelFilter, LabelPick, LogExpr, MatchOp, Matcher, Selector, Stage, StreamMatcher};
+use logmesh_logql::{LabelPick, LogExpr, Stage};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::open_enum::open_enum;
@@ -166,31 +165,7 @@ pub struct Preview {
 }
 
 /// Returns the query that counts, at `end`, the entries that a request with these times covers.
-pub fn count_query(log: LogExpr, start: Timestamp, end: Timestamp) -> String {
-    match moved_query(&log) {
-        Some(moved) => [log, moved].map(|log| format!("({} or vector(0))", count_of(log, start, end))).join(" + "),
-        None => count_of(log, start, end),
-    }
-}
-
-/// Returns the query for the further entries that a request covers: those with a label of its selector as metadata.
-pub fn moved_query(log: &LogExpr) -> Option<LogExpr> {
-    let is_required = |matcher: &&Matcher| {
-        StreamMatcher::new(&Selector { matchers: vec![(*matcher).clone()] })
-            .is_ok_and(|it| !it.matches(&Labels::default()))
-    };
-    let names = Vec::from_iter(log.selector.matchers.iter().filter(is_required).map(|matcher| matcher.name.as_str()));
-    let value = format!("(.*,)?({})(,.*)?", names.join("|"));
-    let selector = Selector { matchers: vec![Matcher { name: MOVED_LABELS.to_owned(), op: MatchOp::Match, value }] };
-    let filters = log.selector.matchers.iter().map(|matcher| {
-        let prefixed = LabelFilter::Text(Matcher { name: format!("label_{}", matcher.name), ..matcher.clone() });
-        let plain = LabelFilter::Text(matcher.clone());
-        Stage::LabelFilter(if is_required(&matcher) { LabelFilter::Or(plain.into(), prefixed.into()) } else { plain })
-    });
-    (!names.is_empty()).then(|| LogExpr { selector, stages: filters.chain(log.stages.iter().cloned()).collect() })
-}
-
-fn count_of(mut log: LogExpr, start: Timestamp, end: Timestamp) -> String {
+pub fn count_query(mut log: LogExpr, start: Timestamp, end: Timestamp) -> String {
     // Lines with the error of a parser are deleted too, but a metric query over them would fail.
     log.stages
         .push(Stage::Drop(["__error__", "__error_details__"].map(|name| LabelPick::Name(name.to_owned())).into()));
@@ -203,8 +178,6 @@ fn whole_if_possible<S: Serializer>(seconds: &f64, serializer: S) -> Result<S::O
     if seconds.fract() == 0.0 { serializer.serialize_i64(*seconds as i64) } else { serializer.serialize_f64(*seconds) }
 }
 
-/// The label with which the decoders list the labels of a stream that have become metadata.
-const MOVED_LABELS: &str = "logmesh_moved";
 /// The route that lists, creates and cancels delete requests.
 pub const PATH: &str = "/loki/api/v1/delete";
 /// The route that shows the progress of requests. It also creates them, with the further parameters `secret`, `text` and `now`,

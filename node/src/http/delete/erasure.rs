@@ -9,7 +9,6 @@ use axum::response::{IntoResponse, Response};
 use logmesh_access::Right;
 use logmesh_api::deletions::{
     EXAMPLES_MAX, ErasureStage, ErasureStatus, NodeRemains, Preview, RemainsReason, RequestProgress, count_query,
-    moved_query,
 };
 use logmesh_logql::{Encoding, Expr, LogExpr, QueryParams, QueryResult, parse, write_streams};
 use logmesh_protocol::deletion::DeletionId;
@@ -149,15 +148,10 @@ async fn search(
     };
     let newest =
         QueryParams { limit: EXAMPLES_MAX, ..QueryParams::range(start, end.saturating_add(nanosecond), nanosecond) };
-    let (mut streams, mut examples, moved) = (Vec::new(), String::new(), moved_query(&log));
-    for log in [Some(log), moved].into_iter().flatten() {
-        // Each request shows only a few lines, because the audit trail lacks its query.
-        if streams.is_empty()
-            && let (QueryResult::Streams(found), _) = app.queries.evaluate(scope, &Expr::Log(log), &newest).await?
-        {
-            streams = found;
-        }
-    }
+    // Each request shows only a few lines, because the audit trail lacks its query.
+    let (found, _) = app.queries.evaluate(scope, &Expr::Log(log), &newest).await?;
+    let (streams, mut examples) =
+        (if let QueryResult::Streams(found) = found { found } else { Vec::new() }, String::new());
     let range = Params::default().with("start", &rfc3339(start)).with("end", &rfc3339(end));
     let shown = streams.iter().flat_map(|stream| &stream.entries).map(|entry| entry.timestamp.as_nanos());
     caller.audit(&shown.fold(range, |params, nanos| params.with("shown", &nanos.to_string())));

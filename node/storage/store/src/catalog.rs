@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::moved::may_lack;
 use logmesh_base::record::Labels;
 use logmesh_base::segment::ExtentId;
 use logmesh_base::selection::Required;
@@ -371,8 +372,9 @@ impl KeptIndex {
 impl Directory {
     /// Returns the indexes of all streams that have the `required` labels, and possibly of others, in ascending order.
     pub(crate) fn candidates(&self, required: &[Required]) -> Vec<u32> {
-        let has =
-            |labels: &Labels, label: &Required| labels.value(&label.name).is_some_and(|value| label.admits(value));
+        let has = |labels: &Labels, label: &Required| {
+            labels.value(&label.name).map_or_else(|| may_lack(labels, &label.name), |value| label.admits(value))
+        };
         // A label that the first and the last stream have is probably too common to be worth an index.
         let is_common =
             |label: &Required| [self.streams.first(), self.streams.last()].iter().flatten().all(|it| has(it, label));

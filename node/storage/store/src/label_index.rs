@@ -1,9 +1,11 @@
 //! Finds the streams of an extent or a batch that have a label.
 
+use logmesh_base::moved::{ANY, MOVED_LABELS};
 use logmesh_base::selection::{Required, folded};
 use twox_hash::XxHash3_64;
 
-/// For each label of each stream: a hash of its name and value, and the index of the stream. Sorted.
+/// For each label of each stream: a hash of its name and value, and the index of the stream. Sorted. Each name in the list
+/// of moved labels counts as a value.
 pub(crate) struct LabelIndex(Vec<(u32, u32)>);
 
 impl LabelIndex {
@@ -11,7 +13,12 @@ impl LabelIndex {
     pub(crate) fn new<'a>(streams: impl Iterator<Item = impl Iterator<Item = (&'a [u8], &'a [u8])>>) -> Self {
         let mut index = Vec::new();
         for (stream, labels) in (0..).zip(streams) {
-            index.extend(labels.map(|(name, value)| (hash_of(name, value), stream)));
+            for (name, value) in labels {
+                index.push((hash_of(name, value), stream));
+                if name == MOVED_LABELS.as_bytes() {
+                    index.extend(value.split(|byte| *byte == b',').map(|moved| (hash_of(name, moved), stream)));
+                }
+            }
         }
         index.sort_unstable();
         index.dedup();
@@ -19,14 +26,18 @@ impl LabelIndex {
         Self(index)
     }
 
-    /// Returns all streams that have the rarest of these labels, and possibly others, in ascending order. Returns `None`
-    /// if no label has whole values.
+    /// Returns all streams that have the rarest of these labels or have moved it, and possibly others, in ascending order.
+    /// Returns `None` if no label has whole values.
     pub(crate) fn find<'a>(&self, labels: impl Iterator<Item = &'a Required>) -> Option<Vec<u32>> {
         let with_hash = |hash: u32| {
             let rest = &self.0[self.0.partition_point(|(other, _)| *other < hash)..];
             &rest[..rest.partition_point(|(other, _)| *other == hash)]
         };
-        let each = labels.filter(|label| !label.is_prefix).filter_map(hashes_for);
+        let each = labels.filter(|label| !label.is_prefix).filter_map(|label| {
+            let mut hashes = hashes_for(label)?;
+            hashes.extend([label.name.as_str(), ANY].map(|moved| hash_of(MOVED_LABELS.as_bytes(), moved.as_bytes())));
+            Some(hashes)
+        });
         let rarest = each.min_by_key(|hashes| hashes.iter().map(|hash| with_hash(*hash).len()).sum::<usize>())?;
         let mut found = Vec::from_iter(rarest.into_iter().flat_map(with_hash).map(|(_, stream)| *stream));
         found.sort_unstable();

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use logmesh_base::codec;
+use logmesh_base::moved::{MOVED_LABELS, covers};
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::selection::{Known, Required};
 use logmesh_base::time::TimeRange;
@@ -29,7 +30,7 @@ use crate::header::take_array;
 use crate::id_stripes::Stripes;
 use crate::keys::{Family, IndexPage, cover_key, index_key};
 use crate::known_indexes::IndexPart;
-use crate::label_index::hashes_for;
+use crate::label_index::{hash_of, hashes_for};
 use crate::partial::Sliced;
 use crate::period::Period;
 use crate::pieces::JOINED_BYTES_MAX;
@@ -192,6 +193,7 @@ impl WindowIndex<'_> {
         is_needed: impl Fn(&str) -> bool,
         read: impl FnOnce(&Self) -> T,
     ) -> Option<T> {
+        let is_needed = |name: &str| name == MOVED_LABELS || is_needed(name);
         let lacks_any = self.own.labels.as_ref()?.iter().any(|label| label.is_omitted && is_needed(&label.name));
         let count = Some(self.own.rollup_count).filter(|count| *count > 0 && !lacks_any)?;
         (self.owner, self.stream_count) = (self.tenant | ROLLUPS, count);
@@ -227,11 +229,17 @@ impl WindowIndex<'_> {
         self.stream_count == 0 || required.iter().filter_map(|it| self.possible_hashes(it)).any(|it| it.is_empty())
     }
 
-    /// Returns the results of [`hashes_for`] that pass the filter of the cover.
+    /// Returns the results of [`hashes_for`] that pass the filter of the cover, and the hashes of the marks that say that the
+    /// label has moved.
     fn possible_hashes(&self, label: &Required) -> Option<Vec<u32>> {
         let (filter, mut hashes) = (&self.cover.filter, hashes_for(label)?);
         hashes
             .retain(|hash| label.is_prefix || filter_bits(*hash, filter.len()).all(|(at, bit)| filter[at] & bit != 0));
+        if self.own.known(MOVED_LABELS) != Known::Value("") {
+            let marks = self.names()?.remove(MOVED_LABELS).map_or(Some(BTreeMap::new()), |(_, marks)| marks)?;
+            let marks = marks.keys().filter(|mark| covers(mark, &label.name));
+            hashes.extend(marks.map(|mark| hash_of(MOVED_LABELS.as_bytes(), mark.as_bytes())));
+        }
         Some(hashes)
     }
 

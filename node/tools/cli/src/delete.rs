@@ -11,10 +11,9 @@ use clap::builder::ArgPredicate;
 use clap::{ArgGroup, Args};
 use logmesh_api::deletions::{
     DeleteRequest, DeleteStatus, ERASE_PATH, EXAMPLES_MAX, ErasureStatus, PATH, PREVIEW_PATH, Preview, RequestProgress,
-    STATUS_PATH, count_query, moved_query,
+    STATUS_PATH, count_query,
 };
 use logmesh_api::status::{Member, MemberState};
-use logmesh_ingest::moved::MOVED_LABELS;
 use logmesh_ingest::text::{read_all, read_line};
 use logmesh_logql::{Expr, parse};
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -133,11 +132,7 @@ impl Delete {
             writeln!(stdout(), "{TEXT_NOTICE}")?;
         }
         let preview = self.preview(node, logql, &range)?;
-        let has_moved = preview.examples.iter().any(|example| example["stream"].get(MOVED_LABELS).is_some());
         let has_entries = self.show_entries(&range, preview)?;
-        if has_moved && self.text.is_none() {
-            warn(MOVED_NOTICE);
-        }
         let older = (self.text.is_none() && !self.has_start.0).then(|| self.older(node, logql, range.start)).flatten();
         let later = (self.text.is_none() && self.period.to.is_none()).then(|| self.later(node, logql)).flatten();
         older.iter().chain(&later).for_each(|left| warn(left));
@@ -311,15 +306,15 @@ impl Node<'_> {
         struct Sample {
             value: (f64, String),
         }
-        let (moved, query) = match parse(logql) {
-            Ok(Expr::Log(log)) => (moved_query(&log), count_query(log, range.start, range.end)),
+        let query = match parse(logql) {
+            Ok(Expr::Log(log)) => count_query(log, range.start, range.end),
             Ok(Expr::Metric(_)) => {
                 return Err(Failure::Usage(
                     "a metric query selects no entries; use one such as '{app=\"web\"}'".into(),
                 ));
             }
             // The node explains the error.
-            Err(_) => (None, logql.to_owned()),
+            Err(_) => logql.to_owned(),
         };
         let time = range.end.as_nanos().to_string();
         let answer = self.ask("/loki/api/v1/query", &[("query", &query), ("time", &time)]);
@@ -329,11 +324,7 @@ impl Node<'_> {
         let answer = answer.map_err(|error| located(logql, error))?;
         let reply: Reply = answer.json(&self.client)?;
         let count = reply.data.result.first().and_then(|sample| sample.value.1.parse().ok()).unwrap_or(0);
-        let mut examples = Vec::new();
-        let queries = [Some(logql.to_owned()), moved.map(|moved| Expr::Log(moved).to_string())];
-        for query in queries.iter().flatten().filter(|_| count > 0) {
-            examples.extend(self.examples(query, range)?);
-        }
+        let examples = if count > 0 { self.examples(logql, range)? } else { Vec::new() };
         Ok(Preview { count: Some(count), complete: answer.complete != Some(false), examples })
     }
 
@@ -463,8 +454,6 @@ Examples:
 const ALWAYS: &str = "36500d";
 const TEXT_NOTICE: &str = "Besides the following entries, this covers those that have the text in an escaped form or lack the label \
     service_name. Its erasure also blanks the text in the audit trail, alerts, views, dashboards, silences and baselines.";
-const MOVED_NOTICE: &str = "a limit has turned the labels in logmesh_moved into metadata. The deletion selects by them, but a query \
-    needs a filter for them, as in '{app=\"web\"} | team=\"a\"'";
 /// How far back the command looks for older entries. By default, a query can cover ten years.
 const OLDER_DAYS_MAX: u64 = 3_600;
 /// The times that count as ahead, up to the greatest `limits.future_max`.

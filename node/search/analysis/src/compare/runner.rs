@@ -22,9 +22,9 @@ pub struct SampleScan {
 }
 
 impl SampleScan {
-    /// Returns whether a stream can have lines of either set.
-    pub fn matches(&self, labels: &Labels) -> bool {
-        self.matchers.iter().any(|matcher| matcher.matches(labels))
+    /// Returns the selectors of both sets.
+    pub fn selectors(&self) -> &[StreamMatcher] {
+        &self.matchers
     }
 
     /// Returns tests that all lines of both sets pass. `interrupt` cancels them.
@@ -120,11 +120,15 @@ impl SetRunner {
 
     /// Returns the rows that match the selector, the time range and the line filters.
     fn candidates(&self, rows: &Rows, stream: &StreamRows, within: TimeRange) -> Vec<usize> {
-        if !self.matcher.matches(&stream.labels) {
+        if !self.matcher.may_match(&stream.labels) {
             return Vec::new();
         }
         let range = rows_within(rows, &rows_within(rows, &stream.rows, within), self.range);
-        self.filters.candidates(rows, range)
+        let mut found = self.filters.candidates(rows, range);
+        if self.matcher.is_open(&stream.labels) {
+            found.retain(|row| self.matcher.matches_record(&stream.labels, rows.metadata_of(*row)));
+        }
+        found
     }
 
     fn line(&mut self, rows: &Rows, stream: &Labels, row: usize) -> Line {

@@ -38,9 +38,9 @@ impl PatternRunner {
         Self { filters: self.filters.until(interrupt), interrupt: interrupt.clone(), ..self }
     }
 
-    /// Processes rows. Rows of other streams or outside the time range are ignored.
+    /// Processes [selected](logmesh_logql::selected) rows. Rows of other streams or outside the time range are ignored.
     pub fn add_rows(&mut self, rows: &Rows) -> Result<(), EvalError> {
-        for stream in rows.streams.iter().filter(|stream| self.matcher.matches(&stream.labels)) {
+        for stream in rows.streams.iter().filter(|stream| self.matcher.may_match(&stream.labels)) {
             let range = rows_within(rows, &stream.rows, self.range);
             self.stats.rows += range.len() as u64;
             self.stats.bytes += lines_bytes(rows, &range);

@@ -158,14 +158,15 @@ impl<const KEYS: usize> FieldReader<KEYS> {
         self.failure.as_ref()
     }
 
-    /// Calls `take` for each entry that passes the filters. Leaves out entries once the query is interrupted.
+    /// Calls `take` for each entry that passes the filters. The rows must be [selected](crate::selected). Leaves out entries once
+    /// the query is interrupted.
     pub fn read(&mut self, rows: &Rows, mut take: impl FnMut(FieldEntry<'_, KEYS>)) {
         let needs_metadata = self.pipeline.needs_metadata(rows);
         let mut outcomes: Outcomes<'_, Option<u32>> = Outcomes::new(rows, needs_metadata);
         let parses_each = self.reads_lines && rows.excerpts.is_none();
         self.forget();
         for (at, stream) in rows.streams.iter().enumerate() {
-            if !self.matcher.matches(&stream.labels) {
+            if !self.matcher.may_match(&stream.labels) {
                 continue;
             }
             let range = rows_within(rows, &stream.rows, self.range);

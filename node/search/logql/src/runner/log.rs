@@ -20,7 +20,7 @@ use crate::fingerprint::Fingerprint;
 use crate::partial::{Entry, Partial, entry_bytes};
 use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, Selection};
 use crate::plan::{Direction, ENTRIES_BYTES_MAX, QueryParams};
-use crate::selector::StreamMatcher;
+use crate::selector::{StreamMatcher, selected};
 
 /// Selects the first lines in the requested order.
 #[derive(Debug)]
@@ -66,9 +66,10 @@ impl LogRunner {
     }
 
     pub(super) fn add_rows(&mut self, rows: &Rows) -> Result<(), EvalError> {
+        let rows = &*selected(std::slice::from_ref(&self.matcher), rows);
         self.needs_metadata = self.filters.has_steps() && self.filters.needs_metadata(rows);
         for stream in &rows.streams {
-            if self.matcher.matches(&stream.labels) {
+            if self.matcher.may_match(&stream.labels) {
                 self.add_stream(rows, stream)?;
             }
         }

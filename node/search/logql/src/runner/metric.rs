@@ -26,7 +26,7 @@ use crate::groups::{Amounts, Kept, Lines};
 use crate::inflation::{Inflation, source_bytes};
 use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, Selection};
 use crate::plan::{Grid, Leaf, Origins};
-use crate::selector::StreamMatcher;
+use crate::selector::{StreamMatcher, selected};
 use crate::series_labels::SeriesLabels;
 
 /// Evaluates one range aggregation of a query.
@@ -124,6 +124,7 @@ impl LeafRunner {
     }
 
     pub(super) fn add_rows(&mut self, rows: &Rows) -> Result<(), EvalError> {
+        let rows = &*selected(self.matcher.as_slice(), rows);
         let rounded = self.focus.as_ref().map(|focus| with_rounded_samples(rows.clone(), focus));
         let (rows, time) = (rounded.as_ref().unwrap_or(rows), self.steps.record_range());
         self.needs_metadata = self.pipeline.needs_metadata(rows);
@@ -134,7 +135,7 @@ impl LeafRunner {
         let (mut outcomes, has_keys) = (Outcomes::new(rows, self.needs_metadata), rows.detached.has_keys());
         self.keyed.begin();
         for stream in &rows.streams {
-            if !self.matcher.as_ref().is_some_and(|matcher| matcher.matches(&stream.labels)) {
+            if !self.matcher.as_ref().is_some_and(|matcher| matcher.may_match(&stream.labels)) {
                 continue;
             }
             let range = rows_within(rows, &stream.rows, time);

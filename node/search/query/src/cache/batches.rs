@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use logmesh_logql::{Part, parse_selector};
+use logmesh_logql::{Part, parse_selector, required_by_all};
 use logmesh_protocol::query::Selection;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
@@ -91,7 +91,7 @@ fn times_of(
     for tenant in &scope.tenants {
         cancelled.check().ok()?;
         let (tagger, mut hull) = (Tagger::new(tenant, &scope.tenants), None::<TimeRange>);
-        let request = StreamRequest { tenant, range, required: &tagger.stored(&part.required()) };
+        let request = StreamRequest { tenant, range, required: &tagger.stored(&required_by_all(part.selectors())) };
         for (labels, (start, last)) in store.spans_of_batches(request, batches)? {
             let times = TimeRange { start, end: last.saturating_add(NANOSECOND) };
             let wider = hull.map_or(times, |it| TimeRange { start: it.start.min(start), end: it.end.max(times.end) });

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use logmesh_ingest::moved::{MOVED_LABELS, as_sent, may_lack};
 use logmesh_ingest::with_first_level;
 use logmesh_logql::{
     Expr, FieldLimit, LineOp, LinePattern, LogExpr, Predicate, Stage, StreamMatcher, parse, reads_level,
@@ -99,33 +98,25 @@ impl Rule {
 
     /// Returns whether the rule may cover records of this stream.
     pub(super) fn matches(&self, labels: &Labels) -> bool {
-        if self.selects(labels) {
-            return true;
-        }
-        let may_select = self.may_select_as_sent(labels);
-        if may_select {
-            self.reads_metadata.store(true, Ordering::Relaxed);
-        }
-        may_select
+        let may_match = |selector: &StreamMatcher| {
+            if selector.is_open(labels) {
+                self.reads_metadata.store(true, Ordering::Relaxed);
+            }
+            selector.may_match(labels)
+        };
+        self.with_selector(labels.iter(), may_match).unwrap_or(true)
     }
 
-    /// Returns whether the selector matches these labels.
-    fn selects(&self, labels: &Labels) -> bool {
+    /// Applies `test` to the selector, if the rule has one. A secret one first looks for its texts in the values of `pairs`.
+    fn with_selector<'a>(
+        &self,
+        pairs: impl Iterator<Item = (&'a str, &'a str)>,
+        test: impl FnOnce(&StreamMatcher) -> bool,
+    ) -> Option<bool> {
         match &self.test {
-            Test::Plain(compiled) => compiled.matcher.matches(labels),
-            Test::Secret(secret) => secret.for_values(labels.iter().map(|(_, value)| value)).matcher.matches(labels),
-            Test::Text(_) | Test::Quotes(..) => true,
-        }
-    }
-
-    /// Returns whether the selector depends on labels that the records of this stream have as metadata.
-    fn may_select_as_sent(&self, labels: &Labels) -> bool {
-        let known = |name: &str| (!may_lack(labels, name)).then(|| labels.value(name).unwrap_or_default());
-        match &self.test {
-            _ if labels.value(MOVED_LABELS).is_none() => false,
-            Test::Plain(compiled) => compiled.matcher.decide(known).is_none(),
-            Test::Secret(secret) => secret.for_values(std::iter::empty()).matcher.decide(known).is_none(),
-            Test::Text(_) | Test::Quotes(..) => false,
+            Test::Plain(compiled) => Some(test(&compiled.matcher)),
+            Test::Secret(secret) => Some(test(&secret.for_values(pairs.map(|(_, value)| value)).matcher)),
+            Test::Text(_) | Test::Quotes(..) => None,
         }
     }
 
@@ -176,9 +167,13 @@ impl Rule {
 
     /// Returns the covered rows of a stream that [matches](Rule::matches).
     pub(super) fn covered(&self, filters: &mut Filters, rows: &Rows, stream: &StreamRows) -> Vec<usize> {
-        let is_selected =
-            |row: &usize| as_sent(&stream.labels, rows.metadata_of(*row)).is_some_and(|sent| self.selects(&sent));
-        let selected = (!self.selects(&stream.labels)).then(|| Vec::from_iter(stream.rows.clone().filter(is_selected)));
+        let is_selected = |row: &usize| {
+            let metadata = rows.metadata_of(*row);
+            let matches = |selector: &StreamMatcher| selector.matches_record(&stream.labels, metadata);
+            self.with_selector(metadata_pairs(metadata).into_iter(), matches).unwrap_or(true)
+        };
+        let is_open = self.with_selector(stream.labels.iter(), |selector| selector.is_open(&stream.labels));
+        let selected = (is_open == Some(true)).then(|| Vec::from_iter(stream.rows.clone().filter(is_selected)));
         let compiled = match &self.test {
             Test::Plain(compiled) => compiled.clone(),
             Test::Secret(secret) => secret.for_rows(rows, stream),

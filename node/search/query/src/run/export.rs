@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use logmesh_analysis::words::foreign_label;
 use logmesh_api::export::range_of_hour;
 use logmesh_export::{Head, PageWriter, STANDARD_FIELDS, Schema, Units, striped_rows};
-use logmesh_logql::{Conversion, EntryReader, Implied, Part, ReadEntry, ReadField, unwrapped};
+use logmesh_logql::{Conversion, EntryReader, Implied, Part, ReadEntry, ReadField, unselected, unwrapped};
 use logmesh_protocol::rows::{LineText, Rows};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::time::Timestamp;
@@ -21,12 +21,7 @@ use crate::wire::{ExportQuery, Exported, Outcome, PageQuery, Scanned, Values};
 
 impl Run<'_> {
     pub(super) fn export(&self, ExportQuery { part, tenant, page }: &ExportQuery) -> Result<Scanned, String> {
-        let matches = |labels: &_| part.matches(labels);
-        let wanted = RowRequest {
-            required: &part.required(),
-            lines: LineText::Lengths,
-            ..RowRequest::new(part.range(), &matches)
-        };
+        let wanted = RowRequest { lines: LineText::Lengths, ..RowRequest::new(part.range(), part.selectors()) };
         let (exported, read) = match page {
             None => self.export_hours(tenant, &wanted),
             Some(page) => self.export_page((tenant, part), &wanted, page)?,
@@ -74,6 +69,7 @@ impl Run<'_> {
             self.store.scan_accepted(request, &unread, &mut |mut rows, accepted, first| {
                 let stored = rows.streams.clone();
                 tagger.tag(&mut rows);
+                encoder.unselected = unselected(part.selectors(), &rows);
                 for (stream, stored) in rows.streams.iter().zip(stored).filter(|(stream, _)| stream.rows.end > first) {
                     reader.begin_stream(&stream.labels, &stored.labels);
                     let range = stream.rows.start.max(first)..stream.rows.end;
@@ -120,6 +116,8 @@ struct Encoder<'a> {
     is_tagged: bool,
     /// The columns that the current labels fill, and their values.
     label_fields: Vec<(usize, String)>,
+    /// The current rows whose moved labels do not match the selector.
+    unselected: BTreeSet<usize>,
 }
 
 /// Finds the columns of fields.
@@ -141,14 +139,14 @@ impl<'a> Encoder<'a> {
             }
             Values::Sample(stride) => (Vec::new(), Some(*stride as usize), false),
         };
-        let (recent, by_number, label_fields) = Default::default();
+        let (recent, by_number, label_fields, unselected) = Default::default();
         // The column of a key in another script also has the labels and the metadata that were sent with this key.
         let labels = names.iter().zip(0..).filter_map(|(key, column)| Some((foreign_label(key)?, column)));
         let by_name = labels.chain(names.iter().cloned().zip(0..)).collect();
         let columns = Columns { by_name, names, recent, by_number };
         let page = PageWriter::new(schema, tenant, UNITS, 2 * PAGE_BYTES);
         let has_keys = matches!(values, Values::Keys { .. });
-        Self { page, rows: 0, columns, stride, stripes, has_keys, is_tagged, label_fields }
+        Self { page, rows: 0, columns, stride, stripes, has_keys, is_tagged, label_fields, unselected }
     }
 
     fn implied(&self) -> Implied<'_> {
@@ -174,6 +172,9 @@ impl<'a> Encoder<'a> {
         while let Some(row) = range.next() {
             if self.page.size_bytes() >= PAGE_BYTES_MAX || is_cancelled() {
                 return ControlFlow::Break(row);
+            }
+            if self.unselected.contains(&row) {
+                continue;
             }
             let Some(entry) = reader.read(rows, row) else { continue };
             let has_changed_labels = entry.has_changed_labels();

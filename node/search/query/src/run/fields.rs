@@ -27,14 +27,12 @@ impl Run<'_> {
             _ if !scan.needs_lines() => (LineText::Lengths, &counter.each_entry()),
             shorten => (shorten.map_or(LineText::Lines, LineText::Excerpts), &counter.each_entry()),
         };
-        let matches = |labels: &_| part.matches(labels);
         let wanted = RowRequest {
-            required: &part.required(),
             condition: Some(scan.condition()),
             tests: &scan.line_tests(self.cancelled),
             lines,
             counting: Some(counting),
-            ..RowRequest::new(part.range(), &matches)
+            ..RowRequest::new(part.range(), part.selectors())
         };
         let workers: [Mutex<Option<(FieldReader<KEYS>, W)>>; RUNNERS_MAX] = Default::default();
         let add = |rows: &Rows| {

@@ -58,7 +58,7 @@ impl Run<'_> {
         for tenant in self.tenants {
             self.masks.version(tenant).hash(&mut deletions);
             let tagger = Tagger::new(tenant, self.tenants);
-            let hash = |tagged: &Labels| selector.matches(tagged).then(|| Repeated::hash_of_stream(tagged));
+            let hash = |tagged: &Labels| selector.may_match(tagged).then(|| Repeated::hash_of_stream(tagged));
             let news = self.store.news(NewsRequest {
                 streams: StreamRequest { tenant, range: query.range, required: &tagger.stored(selector.required()) },
                 select: &|labels| {
@@ -92,14 +92,13 @@ impl Run<'_> {
         let scan = query.part.scan().map_err(|error| error.to_string())?;
         let is_suspect = |labels: &Labels| !suspects.of_stream(Repeated::hash_of_stream(labels)).is_empty();
         let each_entry: &dyn Counting = &EachEntry;
-        let matches = |labels: &_| query.part.matches(labels) && is_suspect(labels);
         let wanted = RowRequest {
-            required: &query.part.required(),
+            accepts: &is_suspect,
             tests: &scan.line_tests(self.cancelled),
             condition: Some(scan.condition()),
             lines: if query.stage == Stage::Times { LineText::Lengths } else { LineText::Lines },
             counting: (query.stage == Stage::Entries).then_some(each_entry),
-            ..RowRequest::new(query.part.range(), &matches)
+            ..RowRequest::new(query.part.range(), query.part.selectors())
         };
         if query.stage < Stage::Entries {
             return self.footprints(query, &wanted, suspects);

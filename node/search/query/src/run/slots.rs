@@ -17,13 +17,12 @@ impl Run<'_> {
     pub(super) fn slots(&self, query: &SlotQuery) -> Result<Scanned, String> {
         let scan = query.part.scan().map_err(|error| error.to_string())?;
         let is_shared = |labels: &Labels| query.streams.binary_search(&Repeated::hash_of_stream(labels)).is_ok();
-        let matches = |labels: &_| query.part.matches(labels) && is_shared(labels);
         let wanted = RowRequest {
-            required: &query.part.required(),
+            accepts: &is_shared,
             tests: &scan.line_tests(self.cancelled),
             condition: Some(scan.condition()),
             counting: Some(&EachEntry),
-            ..RowRequest::new(query.part.range(), &matches)
+            ..RowRequest::new(query.part.range(), query.part.selectors())
         };
         match &query.wanted {
             Wanted::Counts => self

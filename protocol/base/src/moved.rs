@@ -1,9 +1,9 @@
-//! Marks the streams whose labels have partly become metadata, so that rules, retention classes and deletions can select a
-//! record by the labels with which it was sent.
+//! Marks the streams whose labels have partly become metadata, so that selectors can match a record by the labels with
+//! which it was sent.
 
 use std::collections::BTreeSet;
 
-use logmesh_base::record::{Labels, metadata_pairs};
+use crate::record::{Labels, metadata_pairs};
 
 /// The label that lists, with commas, the labels that have become metadata. It counts for no limit.
 pub const MOVED_LABELS: &str = "logmesh_moved";
@@ -17,7 +17,19 @@ pub fn mark<'a>(labels: &'a Labels, names: impl IntoIterator<Item = &'a str>) ->
 
 /// Returns whether a stream lacks a label with which its records may have been sent.
 pub fn may_lack(labels: &Labels, name: &str) -> bool {
-    listed(labels).any(|moved| moved == name || moved == ANY) && labels.value(name).is_none()
+    labels.value(MOVED_LABELS).is_some_and(|mark| covers(mark, name)) && labels.value(name).is_none()
+}
+
+/// Returns whether the streams with this value of [`MOVED_LABELS`] may have the label `name` as metadata.
+pub fn covers(mark: &str, name: &str) -> bool {
+    mark.split(',').any(|moved| moved == name || moved == ANY)
+}
+
+/// Returns the value of a moved label among the metadata of a record.
+pub fn value<'a>(pairs: &[(&str, &'a str)], name: &str) -> Option<&'a str> {
+    let with = |prefix: &str| pairs.iter().find(|(other, _)| other.strip_prefix(prefix) == Some(name));
+    // The label has a prefix if the record has other metadata of its name.
+    with("").map(|plain| with(PREFIX).unwrap_or(plain).1)
 }
 
 /// Returns the labels with which a record was sent, or `None` if they are those of its stream. The labels that its metadata
@@ -25,10 +37,8 @@ pub fn may_lack(labels: &Labels, name: &str) -> bool {
 pub fn as_sent(labels: &Labels, metadata: &[u8]) -> Option<Labels> {
     labels.value(MOVED_LABELS)?;
     let (pairs, mut found, mut missing) = (metadata_pairs(metadata), Vec::new(), Vec::new());
-    let value = |name: &str| pairs.iter().find(|(other, _)| *other == name).map(|(_, value)| *value);
     for name in listed(labels) {
-        // The label has a prefix if the record has other metadata of its name.
-        match value(name).map(|plain| value(&format!("{PREFIX}{name}")).unwrap_or(plain)) {
+        match value(&pairs, name) {
             Some(value) => found.push((name, value)),
             None => missing.push(name),
         }
@@ -48,15 +58,14 @@ fn with_list<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>, list: &'a str)
 /// The prefix of a moved label whose name the metadata has already.
 pub const PREFIX: &str = "label_";
 /// Stands for any label in the mark: the names are too many, or could not be read.
-pub(crate) const ANY: &str = "*";
+pub const ANY: &str = "*";
 /// Maximum size of the list in the mark.
 const LIST_BYTES_MAX: usize = 1024;
 
 #[cfg(test)]
 mod tests {
-    use logmesh_base::record::put_metadata;
-
     use super::*;
+    use crate::record::put_metadata;
 
     #[test]
     fn a_record_gets_the_labels_back_that_its_metadata_has() {
