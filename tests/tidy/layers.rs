@@ -185,7 +185,7 @@ const STORE: Layers = &[
 const QUERY: Layers = &[
     ("basics", "error completeness admit turns locked_out fields volume"),
     ("state", "mask archive feed pacing compared matched discards baselines saved_fields"),
-    ("requests", "wire older tenants unshared explain listing"),
+    ("requests", "wire tenants unshared explain listing"),
     ("node", "effort workers run cache local"),
     ("mesh", "coordinate archived drive tail"),
     ("service", "horizon service passes discarded repeated slices"),

@@ -19,7 +19,7 @@ use logmesh_analysis::words::all_streams;
 use logmesh_api::deletions::{DeleteRequest, DeleteStatus, SECRET_QUERY};
 use logmesh_logql::{
     FormatValue, LabelFormat, LabelPick, LineFilter, LineOp, LinePattern, LogExpr, Stage, parse_request,
-    parse_timestamp, with_lower_keywords,
+    parse_timestamp,
 };
 use logmesh_protocol::deletion::{self, Deletion, DeletionId};
 use logmesh_protocol::replica::{Input, RequestStage, RequestStatus};
@@ -130,13 +130,12 @@ fn read_selection(params: &Params) -> Result<(String, LogExpr), Refused> {
     if query.len() > deletion::QUERY_BYTES_MAX {
         return Err(bad(too_long));
     }
-    let query =
-        &parse_request(query).and_then(|_| with_lower_keywords(query)).map_err(|error| bad(error.to_string()))?;
+    parse_request(query).map_err(|error| bad(error.to_string()))?;
     let log = read_query(query).map_err(bad)?.log;
     if log.stages.iter().any(Stage::has_newer_times) {
         return Err(bad("a deletion cannot calculate with times or convert their zones; use start and end".to_owned()));
     }
-    // Older releases could not apply the deletion, and later ones may read more formats.
+    // Later releases may read more formats, and would then erase more.
     if log.stages.iter().any(Stage::is_addition) {
         return Err(bad("a deletion cannot use |*, !* or fields; use |= or |~, and a parser such as json".to_owned()));
     }

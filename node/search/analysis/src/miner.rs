@@ -56,17 +56,11 @@ pub struct Pattern {
 
 type Samples = Vec<(i64, u64)>;
 
-/// The patterns of the lines that have one level.
+/// The patterns that one miner has found in the lines of one level, ready to be merged. There are at most [`CLUSTERS_MAX`], each
+/// with a few KiB of text and at most [`PATTERN_SAMPLES_MAX`] samples.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LevelPart {
     level: String,
-    part: PatternPart,
-}
-
-/// The patterns found by one miner, ready to be merged. There are at most [`CLUSTERS_MAX`], each with a few KiB of text
-/// and at most [`PATTERN_SAMPLES_MAX`] samples.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PatternPart {
     patterns: Vec<Found>,
 }
 
@@ -224,22 +218,16 @@ impl Miner {
         at
     }
 
-    /// Returns the patterns, without their levels.
-    pub fn finish(self) -> PatternPart {
-        let found = |cluster: Cluster| Found { samples: cluster.all_samples(), tokens: cluster.tokens };
-        PatternPart { patterns: self.clusters.into_iter().map(found).collect() }
-    }
-
     /// Returns the patterns of each level that has any.
-    pub fn finish_by_level(self) -> Vec<LevelPart> {
+    pub fn finish(self) -> Vec<LevelPart> {
         let parts = self.levels.into_iter().enumerate().map(|(at, level)| {
             let found = self.clusters.iter().filter_map(|cluster| {
                 let samples = cluster.samples_of(at);
                 (!samples.is_empty()).then(|| Found { tokens: cluster.tokens.clone(), samples })
             });
-            LevelPart { level, part: PatternPart { patterns: found.collect() } }
+            LevelPart { level, patterns: found.collect() }
         });
-        parts.filter(|one| !one.part.is_empty()).collect()
+        parts.filter(|one| !one.patterns.is_empty()).collect()
     }
 }
 
@@ -305,48 +293,10 @@ impl Pattern {
     }
 }
 
-impl PatternPart {
-    /// Returns the number of patterns.
-    pub fn len(&self) -> usize {
-        self.patterns.len()
-    }
-
-    /// Returns whether there are no patterns.
-    pub fn is_empty(&self) -> bool {
-        self.patterns.is_empty()
-    }
-
-    /// Splits the patterns into parts of at most about `bytes_max` bytes. A larger pattern gets its own part. Returns
-    /// at least one part.
-    pub fn split(self, bytes_max: usize) -> Vec<PatternPart> {
-        let (mut parts, mut bytes) = (vec![PatternPart::default()], 0);
-        for found in self.patterns {
-            let more = found_bytes(&found);
-            if bytes > 0 && bytes + more > bytes_max {
-                parts.push(PatternPart::default());
-                bytes = 0;
-            }
-            bytes += more;
-            parts.last_mut().expect("there is always one").patterns.push(found);
-        }
-        parts
-    }
-
-    /// Returns the approximate size in bytes.
-    pub fn size_bytes(&self) -> usize {
-        self.patterns.iter().map(found_bytes).sum()
-    }
-}
-
 impl LevelPart {
-    /// Returns patterns whose levels are unknown.
-    pub fn unknown(part: PatternPart) -> Self {
-        Self { level: UNKNOWN_LEVEL.to_owned(), part }
-    }
-
     /// Returns the approximate size in bytes.
     pub fn size_bytes(&self) -> usize {
-        self.level.len() + self.part.size_bytes()
+        self.level.len() + self.patterns.iter().map(found_bytes).sum::<usize>()
     }
 }
 
@@ -363,7 +313,7 @@ fn found_bytes(found: &Found) -> usize {
 /// order of the parts and begins with the most frequent pattern.
 pub fn merge_patterns(parts: Vec<LevelPart>) -> Vec<Pattern> {
     let text = |found: &Found| found.tokens.iter().map(Token::view).collect::<String>();
-    let all = parts.iter().flat_map(|one| one.part.patterns.iter().map(|found| (one.level.as_str(), found)));
+    let all = parts.iter().flat_map(|one| one.patterns.iter().map(|found| (one.level.as_str(), found)));
     let mut all: Vec<(&str, &Found)> = all.collect();
     all.sort_by_cached_key(|&(level, found)| (Reverse(total(&found.samples)), text(found), &found.samples, level));
     all.truncate(PATTERNS_MERGED_MAX);

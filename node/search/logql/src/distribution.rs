@@ -128,18 +128,6 @@ impl Distribution {
     pub(crate) fn sample_count(&self) -> u64 {
         self.counted.iter().fold(self.recent.len() as u64, |sum, (_, count)| sum.saturating_add(*count))
     }
-
-    /// Returns each sample, in no particular order.
-    pub(crate) fn into_samples(self) -> Vec<f64> {
-        let repeated = self.counted.iter().flat_map(|(value, count)| std::iter::repeat_n(*value, *count as usize));
-        repeated.chain(self.recent.iter().copied()).collect()
-    }
-}
-
-impl From<Vec<f64>> for Distribution {
-    fn from(samples: Vec<f64>) -> Self {
-        Self { counted: Vec::new(), recent: samples }
-    }
 }
 
 /// Removes some values wherever they occur, and returns them in ascending order with their numbers. Durations and sizes repeat
@@ -227,7 +215,7 @@ mod tests {
             for step in [2, 3, 7] {
                 let values =
                     Vec::from_iter((0..len).map(|at| f64::from(at * 2 / 3 * step - 5)).chain([f64::NAN, -0.0]));
-                let mut part = Distribution::from(values.clone());
+                let mut part = Distribution { counted: Vec::new(), recent: values.clone() };
                 part.settle();
                 all.merge(part);
                 samples.extend(values.into_iter().map(rank));

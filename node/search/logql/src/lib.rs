@@ -57,7 +57,7 @@ pub use groups::{GroupsPart, Pass, limit_threads};
 pub use lexer::{skip_blank, token_len};
 pub use parser::{
     NESTING_MAX, QUERY_BYTES_MAX, REGEXES_MAX, RegexAllowance, TERMS_MAX, is_same_selector, parse, parse_quantity,
-    parse_request, parse_selector, parse_stored_selector, with_lower_keywords,
+    parse_request, parse_selector, parse_stored_selector,
 };
 pub use partial::{Entry, Pane, Partial, SeriesPart};
 pub use phrase::Phrase;
@@ -81,5 +81,5 @@ pub use runner::{
 pub use selector::{StreamMatcher, required_by_all, selected, unselected};
 pub use series_labels::SeriesLabels;
 pub use spelling::{class_spelling, id_spelling, is_absent, usual_spelling};
-pub use summary::Summary;
+pub use summary::{Retired, Summary};
 pub use time::{parse_duration, parse_timestamp};

@@ -87,20 +87,6 @@ pub fn parse(text: &str) -> Result<Expr, ParseError> {
     Parser::new(text)?.query()
 }
 
-/// Returns a valid query with its keywords and functions in lower case, which is the only case that older releases read.
-pub fn with_lower_keywords(text: &str) -> Result<String, ParseError> {
-    let (mut parser, mut lower) = (Parser::new(text)?, text.to_owned());
-    parser.query()?;
-    for Token { kind, at } in &parser.tokens {
-        if let TokenKind::Word(word) = kind
-            && parser.names.binary_search(at).is_err()
-        {
-            lower[*at..at + word.len()].make_ascii_lowercase();
-        }
-    }
-    Ok(lower)
-}
-
 /// Parses the selector in the parameter `match[]` or `query` of the label endpoints. Unlike the selector of a log
 /// query, it may match every stream, so `{}` is valid.
 pub fn parse_selector(text: &str) -> Result<StreamMatcher, ParseError> {
@@ -141,8 +127,6 @@ pub(crate) struct Parser<'t> {
     text: &'t str,
     tokens: Vec<Token>,
     next: usize,
-    /// The positions of the words that were read as labels, in ascending order.
-    names: Vec<usize>,
     depth: usize,
     terms: usize,
     regexes: usize,
@@ -160,7 +144,6 @@ impl<'t> Parser<'t> {
             text,
             tokens: lex(text)?,
             next: 0,
-            names: Vec::new(),
             depth: 0,
             terms: 0,
             regexes: 0,
@@ -265,7 +248,6 @@ impl<'t> Parser<'t> {
         match self.peek() {
             TokenKind::Word(name) => {
                 let name = name.clone();
-                self.names.push(self.position());
                 self.next += 1;
                 Ok(name)
             }

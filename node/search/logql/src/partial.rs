@@ -6,10 +6,8 @@ use logmesh_base::record::Labels;
 use logmesh_base::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::error::EvalError;
 use crate::fingerprint::Fingerprint;
 use crate::groups::{Cell, GroupsPart};
-use crate::plan::VALUES_MAX;
 use crate::series_labels::SeriesLabels;
 use crate::summary::Summary;
 
@@ -29,7 +27,7 @@ pub enum Partial {
         /// The series of each range aggregation.
         leaves: Vec<Vec<SeriesPart>>,
     },
-    /// For a [`crate::Pass`] of a metric query: groups of its range aggregations. Needs message version 6.
+    /// For a [`crate::Pass`] of a metric query: groups of its range aggregations.
     Groups(Vec<GroupsPart>),
 }
 
@@ -46,7 +44,7 @@ pub struct Entry {
     pub line: String,
     /// The line as stored, if the pipeline changed it. Needed to find duplicates.
     pub stored: Option<String>,
-    /// The fingerprint of the stored metadata, if it does not follow from `metadata`. Older releases never send it.
+    /// The fingerprint of the stored metadata, if it does not follow from `metadata`.
     #[serde(skip)]
     pub stored_metadata: Option<Fingerprint>,
     /// The labels of the stream after the pipeline, if the pipeline changed them.
@@ -94,21 +92,6 @@ impl Partial {
         }
     }
 
-    /// Converts the result for a node that does not support message version 5. Fails if that needs too much memory.
-    pub fn downgraded(self) -> Result<Partial, EvalError> {
-        let Partial::Metric { mut leaves } = self else { return Ok(self) };
-        let mut panes: Vec<&mut Pane> = leaves.iter_mut().flatten().flat_map(|series| &mut series.panes).collect();
-        let samples = panes.iter().fold(0u64, |sum, pane| sum.saturating_add(pane.summary.sample_count()));
-        if samples > VALUES_MAX {
-            return Err(EvalError::ValuesMax(VALUES_MAX));
-        }
-        for pane in &mut panes {
-            let summary = std::mem::replace(&mut pane.summary, Summary::Least(0.0));
-            pane.summary = summary.downgraded();
-        }
-        Ok(Partial::Metric { leaves })
-    }
-
     /// Returns the approximate size of the result in bytes.
     pub fn size_bytes(&self) -> usize {
         match self {
@@ -126,16 +109,6 @@ impl Entry {
     /// Returns the fingerprint of the stored metadata. `stream` has the labels of the stream before the pipeline.
     pub(crate) fn fingerprint(&self, stream: &Labels) -> Fingerprint {
         self.stored_metadata.unwrap_or_else(|| Fingerprint::of_shown(stream, &self.metadata))
-    }
-}
-
-impl SeriesPart {
-    /// Converts summaries of nodes that do not support message version 5.
-    pub(crate) fn upgrade(&mut self) {
-        for pane in &mut self.panes {
-            let summary = std::mem::replace(&mut pane.summary, Summary::Least(0.0));
-            pane.summary = summary.upgraded();
-        }
     }
 }
 

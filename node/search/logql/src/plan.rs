@@ -35,8 +35,7 @@ pub const POINTS_MAX: u64 = 11_000;
 /// Maximum bytes of the entries that one [`Runner`] or the coordinator collects. Queries that exceed it fail. A guess:
 /// half the maximum size of a response between nodes.
 pub const ENTRIES_BYTES_MAX: u64 = 32 << 20;
-/// Maximum series of a range aggregation in a scan that is not a [`Pass`]. Older releases request and answer only such
-/// scans. A guess.
+/// Maximum series of a range aggregation in a scan that is not a [`Pass`]. A guess.
 pub const INNER_SERIES_MAX: u32 = 20_000;
 /// Maximum points in a result, and maximum series times steps in a scan that is not a [`Pass`]. A guess: a cell needs 8
 /// or 16 bytes, so this is at most half the maximum size of a response between nodes.
@@ -195,15 +194,6 @@ impl Part {
     /// Returns whether the part belongs to a metric query.
     pub fn is_metric(&self) -> bool {
         matches!(self.work, Work::Metric { .. })
-    }
-
-    /// Returns whether a stage of the part [is an addition](Stage::is_addition).
-    pub fn has_additions(&self) -> bool {
-        let has_any = |log: &LogExpr| log.stages.iter().any(Stage::is_addition);
-        match &self.work {
-            Work::Log(log) => has_any(log),
-            Work::Metric { leaves, .. } => leaves.iter().any(|leaf| has_any(&leaf.aggregation.log)),
-        }
     }
 
     /// Prepares the part of a metric query for one pass on this node. Its runners share `budget`, and leave out groups

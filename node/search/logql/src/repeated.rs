@@ -4,12 +4,12 @@
 //! Comparing all entries would cost more than most queries. The coordinator therefore first looks for times at which
 //! several nodes have entries of the same stream, and fetches only those entries.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use logmesh_base::record::{DETECTED_LEVEL, Labels, put_metadata};
+use logmesh_base::record::{Labels, put_metadata};
 use logmesh_base::rows::{Rows, StreamRows};
 use logmesh_base::time::{TimeRange, Timestamp};
 use twox_hash::XxHash3_64;
@@ -17,8 +17,7 @@ use twox_hash::XxHash3_64;
 use crate::ast::{Expr, LogExpr, Stage};
 use crate::error::PlanError;
 use crate::fingerprint::Fingerprint;
-use crate::parser::parse;
-use crate::partial::{Partial, SeriesPart};
+use crate::partial::Partial;
 use crate::plan::{Direction, Part, QueryParams, Work, plan};
 
 /// The entries that one aggregation of a metric query reads.
@@ -51,7 +50,7 @@ impl Source {
 
     /// Returns the selector of the streams.
     pub fn selector(&self) -> String {
-        self.without_filters().text()
+        self.log.selector.to_string()
     }
 
     /// Returns the selector and the line filters.
@@ -59,64 +58,11 @@ impl Source {
         Expr::Log(self.log.clone()).to_string()
     }
 
-    /// Returns whether there are line filters.
-    pub fn has_filters(&self) -> bool {
-        !self.log.stages.is_empty()
-    }
-
-    /// Returns all entries of the streams.
-    pub fn without_filters(&self) -> Self {
-        Self { log: LogExpr { selector: self.log.selector.clone(), stages: Vec::new() }, range: self.range }
-    }
-
-    /// Returns a query that counts the entries of each stream in 256 steps. Copies of an entry belong to the same
-    /// series, whatever level their nodes have detected.
-    pub fn activity(&self) -> Result<Part, PlanError> {
-        let (step, first) = (self.step(), self.range.start.saturating_add(self.step()));
-        let log = Expr::Log(self.log.clone());
-        let text = format!("sum without ({DETECTED_LEVEL}) (count_over_time({log}[{}ms]))", step.as_millis());
-        part(&text, &QueryParams::range(first, self.range.end.saturating_add(step), step))
-    }
-
-    /// Returns the times at which several results of [`Source::activity`] have entries of the same stream, and the
-    /// number of these entries.
-    pub fn shared(&self, activity: &[Partial]) -> (Vec<TimeRange>, u64) {
-        let mut counts: BTreeMap<_, BTreeMap<u32, Vec<u64>>> = BTreeMap::new();
-        for series in activity.iter().flat_map(series) {
-            let steps = counts.entry(&series.labels).or_default();
-            for (at, count) in (series.first..).zip(&series.counts).filter(|(_, count)| **count > 0) {
-                steps.entry(at).or_default().push(*count);
-            }
-        }
-        let shared = counts.values().flatten().filter(|(_, counts)| counts.len() > 1);
-        let (mut steps, mut entries) = (BTreeSet::new(), 0);
-        for (step, counts) in shared {
-            steps.insert(*step);
-            entries += counts.iter().sum::<u64>();
-        }
-        let mut ranges: Vec<TimeRange> = Vec::new();
-        for step in steps {
-            let start = self.range.start.saturating_add(self.step() * step);
-            // A step includes its end and excludes its start.
-            let end = start.saturating_add(self.step() + Duration::from_nanos(1));
-            match ranges.last_mut() {
-                Some(last) if last.end >= start => last.end = end,
-                _ => ranges.push(TimeRange { start, end }),
-            }
-        }
-        (ranges, entries)
-    }
-
     /// Returns a query for the entries in `range`, at most `limit`.
     pub fn entries(&self, range: TimeRange, limit: u32) -> Result<Part, PlanError> {
         let params = QueryParams::range(range.start, range.end, Duration::from_secs(1));
         let params = QueryParams { limit, direction: Direction::Forward, ..params };
-        part(&self.text(), &params)
-    }
-
-    fn step(&self) -> Duration {
-        let nanos = i128::from(self.range.end.as_nanos()) - i128::from(self.range.start.as_nanos());
-        Duration::from_millis(u64::try_from(nanos / 1_000_000 / i128::from(STEPS)).unwrap_or(0) + 1)
+        Ok(plan(&Expr::Log(self.log.clone()), &params)?.part)
     }
 }
 
@@ -192,18 +138,6 @@ impl Repeated {
         Self { entries }
     }
 
-    /// Divides the entries by a function of their times.
-    pub fn split(&self, part_of: impl Fn(Timestamp) -> i64) -> BTreeMap<i64, Self> {
-        let mut parts: BTreeMap<i64, Self> = BTreeMap::new();
-        for (labels, entries) in &self.entries {
-            for (entry, copies) in entries {
-                let part = parts.entry(part_of(entry.0)).or_default();
-                part.entries.entry(labels.clone()).or_default().insert(entry.clone(), copies.clone());
-            }
-        }
-        parts
-    }
-
     /// Returns the approximate size in memory.
     pub fn size_bytes(&self) -> usize {
         let entries = self.entries.values().flatten();
@@ -234,28 +168,15 @@ impl Repeated {
     }
 }
 
-fn part(text: &str, params: &QueryParams) -> Result<Part, PlanError> {
-    let plan = plan(&parse(text)?, params)?;
-    Ok(plan.part().expect("it reads records").clone())
-}
-
-fn series(partial: &Partial) -> impl Iterator<Item = &SeriesPart> {
-    let leaves = match partial {
-        Partial::Metric { leaves } => &leaves[..],
-        Partial::Log { .. } | Partial::Groups(_) => &[],
-    };
-    leaves.iter().flatten()
-}
-
-/// Number of steps in which the entries are counted. A guess: enough to distinguish the times before and after a client
-/// switched to another node, and few enough for thousands of streams.
-const STEPS: u32 = 256;
 /// Estimated memory for each repeated entry, without its line and metadata.
 const ENTRY_BYTES: usize = 128;
 
 #[cfg(test)]
 mod tests {
+    use logmesh_base::record::DETECTED_LEVEL;
+
     use super::*;
+    use crate::parser::parse;
     use crate::result::{QueryResult, Sample};
     use crate::root::Merge;
 
@@ -289,10 +210,7 @@ mod tests {
         let part = plan.part().unwrap();
         let mut repeated = Repeated::default();
         for source in part.sources() {
-            let (ranges, _) = source.shared(&run(&source.activity().unwrap(), nodes));
-            for range in ranges {
-                repeated.add(run(&source.entries(range, 100).unwrap(), nodes));
-            }
+            repeated.add(run(&source.entries(source.range(), 100).unwrap(), nodes));
         }
         let mut merge = Merge::new(&plan);
         run(part, nodes).into_iter().for_each(|partial| merge.add(partial).unwrap());

@@ -31,13 +31,18 @@ pub enum Summary {
     First(i64, f64),
     /// The latest sample with its time. If several samples have the same time, the one with the greatest value.
     Last(i64, f64),
-    /// All samples, in no particular order. Message versions 3 and 4 have this instead of a distribution.
-    Values(Vec<f64>),
+    /// Unused.
+    Values(Retired),
     /// All samples with their times, in no particular order.
     Samples(Vec<(i64, f64)>),
     /// All samples. Equal ones are stored once.
     Distribution(Distribution),
 }
+
+/// The content of a variant that no message has any more. Messages identify a variant by its position, so it keeps its place
+/// while release 0.3.0 is a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Retired {}
 
 impl Summary {
     /// Returns the summary of one sample for `op`, or `None` if `op` only needs counts.
@@ -89,7 +94,7 @@ impl Summary {
                 (*last_time, *last) = (time, value);
             }
             Summary::Least(_) | Summary::Greatest(_) | Summary::First(..) | Summary::Last(..) => {}
-            Summary::Values(values) => values.push(value),
+            Summary::Values(never) => match *never {},
             Summary::Samples(samples) => samples.push((time, value)),
             Summary::Distribution(distribution) => distribution.add(&[value]),
         }
@@ -130,26 +135,10 @@ impl Summary {
         match self {
             Summary::Sum { sum, .. } => usize::from(!sum.is_short()) * LONG_SUM_BYTES,
             Summary::Moments(_) => 2 * LONG_SUM_BYTES,
-            Summary::Values(values) => values.capacity() * size_of::<f64>(),
+            Summary::Values(never) => match *never {},
             Summary::Samples(samples) => samples.capacity() * size_of::<(i64, f64)>(),
             Summary::Distribution(distribution) => distribution.heap_bytes(),
             Summary::Least(_) | Summary::Greatest(_) | Summary::First(..) | Summary::Last(..) => 0,
-        }
-    }
-
-    /// Converts the summary of a node that does not support message version 5.
-    pub(crate) fn upgraded(self) -> Self {
-        match self {
-            Summary::Values(values) => Summary::Distribution(values.into()),
-            other => other,
-        }
-    }
-
-    /// Converts the summary for a node that does not support message version 5.
-    pub(crate) fn downgraded(self) -> Self {
-        match self {
-            Summary::Distribution(distribution) => Summary::Values(distribution.into_samples()),
-            other => other,
         }
     }
 
@@ -207,7 +196,7 @@ impl Summary {
     /// Returns how many numbers this summary stores for individual samples.
     pub(crate) fn values(&self) -> u64 {
         match self {
-            Summary::Values(values) => values.len() as u64,
+            Summary::Values(never) => match *never {},
             Summary::Samples(samples) => 2 * samples.len() as u64,
             Summary::Distribution(distribution) => distribution.stored() as u64,
             Summary::Sum { .. }
@@ -219,18 +208,9 @@ impl Summary {
         }
     }
 
-    /// Returns how many individual samples this summary contains.
-    pub(crate) fn sample_count(&self) -> u64 {
-        match self {
-            Summary::Distribution(distribution) => distribution.sample_count(),
-            other => other.values(),
-        }
-    }
-
     /// Removes and returns the individual samples after the first `len`. Returns `None` if there are none.
     pub(crate) fn split_off(&mut self, len: usize) -> Option<Summary> {
         match self {
-            Summary::Values(values) if values.len() > len => Some(Summary::Values(values.split_off(len))),
             Summary::Samples(samples) if samples.len() > len => Some(Summary::Samples(samples.split_off(len))),
             Summary::Distribution(distribution) => distribution.split_off(len).map(Summary::Distribution),
             _ => None,

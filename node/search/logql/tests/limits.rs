@@ -1,5 +1,5 @@
 //! Each limit of a query: reaching it works, and exceeding it fails with a message that names the limit. Passes have
-//! no limits for their groups; the other scans keep those of older releases.
+//! no limits for their groups; the other scans have fixed ones.
 
 #![expect(clippy::unwrap_used, reason = "an invalid test case must fail")]
 
@@ -155,7 +155,7 @@ fn invalid_panes_are_rejected() {
     for (query, number, summary) in [
         (max, 7, Summary::Greatest(1.0)),
         (max, 0, Summary::Least(1.0)),
-        (max, 0, Summary::Values(vec![])),
+        (max, 0, Summary::Samples(vec![])),
         ("count_over_time({s=~\".+\"}[1h])", 0, Summary::Greatest(1.0)),
         ("rate({s=~\".+\"}[1h])", 0, Summary::Greatest(1.0)),
     ] {

@@ -83,10 +83,7 @@ impl Coordinator {
         let read = match (&self.local.archive, rest.remainder.inexact()) {
             (None, _) => Ok(Err(Stop::Unreachable("this node lacks the setting archive.location".to_owned()))),
             (_, Some(node)) => {
-                let why = format!(
-                    "node {} runs an older release, or does not know of the archive yet",
-                    self.seen.borrow().called(node)
-                );
+                let why = format!("node {} does not know of the archive yet", self.seen.borrow().called(node));
                 Ok(Err(Stop::Unreachable(why)))
             }
             (Some(archive), None) => timeout_at(deadline, self.read(archive, (rest, windows), &traffic, results)).await,

@@ -100,7 +100,7 @@ impl Cache {
             && range.nanos() >= RANGE_NANOS_MIN
             && TIMES.contains(&range.start.as_nanos())
             && TIMES.contains(&range.end.as_nanos())
-            // The coordinator of an older release does not turn the cache off for a tenant with this limit.
+            // Whether a query exceeds its limit must not depend on earlier queries.
             && context.readers.max(Limit::ScannedBytes) == u64::MAX
             // An erasure changes the lines of these tenants without hiding them first.
             && !tenants.iter().any(|tenant| RESERVED_TENANTS.contains(&tenant.as_str()));

@@ -6,18 +6,14 @@ mod comparison;
 mod comparisons;
 mod footprints;
 mod messages;
-mod slots;
-mod spans;
 
 pub(super) use self::checked::{Checked, repeats_within};
 pub use self::checks::clean_cross_checks;
 pub(super) use self::checks::{AGE_MAX, CrossCheck, Repeat, SavedChecks, SentCheck, batch_count};
 pub(super) use self::comparison::{Comparison, Continued, Searched, Share, Suspects, common_nanos};
-pub(super) use self::comparisons::{Comparisons, Known, KnownSlot, KnownSlots};
+pub(super) use self::comparisons::Comparisons;
 pub(super) use self::footprints::Footprints;
 pub(super) use self::messages::{
-    Batches, CheckAnswer, CheckQuery, CheckStep, FOOTPRINTS_MAX, NewsQuery, SegmentKey, Stage, Surveyed, SuspectQuery,
-    TenantStreams,
+    Batches, CheckAnswer, CheckQuery, CheckStep, FOOTPRINTS_MAX, HASHES_MAX, NewsQuery, SegmentKey, Stage, Surveyed,
+    SuspectQuery, TenantStreams,
 };
-pub(super) use self::slots::{HASHES_MAX, Slot, SlotQuery, Slots, Wanted};
-pub(super) use self::spans::{SPANS_MAX, Shared, Span};

@@ -211,9 +211,7 @@ impl Histogram {
     fn add_outcome(&mut self, outcome: &Outcome) {
         let Outcome::Partial(Partial::Metric { leaves }) = outcome else { return };
         for pane in leaves.iter().flatten().flat_map(|series| &series.panes) {
-            if let Summary::Values(numbers) = &pane.summary {
-                numbers.iter().for_each(|number| self.add(*number, 1));
-            } else if let Summary::Distribution(numbers) = &pane.summary {
+            if let Summary::Distribution(numbers) = &pane.summary {
                 numbers.weighted().for_each(|(number, times)| self.add(number, times));
             }
         }

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::{Doubt, Query, ScanOrder, Step};
 use logmesh_protocol::time::TimeRange;
-use logmesh_runtime::announce::Seen;
 use tokio::time::sleep;
 
 use self::settling::Settling;
@@ -21,7 +20,6 @@ use super::coordinate::{Coordinator, ScanResults};
 use super::error::QueryError;
 use super::explain::for_client;
 use super::listing;
-use super::older::note_older_readers;
 use super::pacing::Moving;
 use super::tenants::Scope;
 use super::wire::Work;
@@ -92,7 +90,6 @@ impl Coordinator {
                     }
                     locked_out.note_in(&mut results.completeness);
                     combine(&mut results.completeness, held);
-                    results.note_releases(&self.seen.borrow(), &work);
                     results.note_sources(scope, work.range(), &query, last_orders);
                     let explanation = for_client(results.explanation, scope, &work);
                     return Ok(ScanResults { explanation, admitted: Some(admitted), ..results });
@@ -122,15 +119,6 @@ impl ScanResults {
             let has_fast = all.iter().any(|node| !slow.contains(node));
             readers.extend(all.into_iter().filter(|node| !has_fast || !slow.contains(node)));
         }
-    }
-
-    /// Notes if the release of a node that has scanned may have missed lines.
-    fn note_releases(&mut self, seen: &Seen, work: &Work) {
-        let has_read = |node: NodeId| {
-            let node = node.to_string();
-            self.explanation.nodes.iter().any(|scan| scan.node == node)
-        };
-        note_older_readers(seen, work, has_read, &mut self.completeness);
     }
 
     /// Notes which nodes have read which batches, so that further scans can do the same.

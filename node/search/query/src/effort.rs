@@ -11,7 +11,7 @@ use logmesh_protocol::query::Effort;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::wire::{Answer, encode_answer, progress};
+use super::wire::{Answer, encode_answer};
 
 /// Measures the effort of all searches, from one reading to the next.
 pub struct Gauge {
@@ -19,8 +19,7 @@ pub struct Gauge {
     at: Instant,
 }
 
-/// The content of an [`Answer::Report`] before the result. An older release takes it for an empty report, which the last one
-/// replaces.
+/// The content of an [`Answer::Report`] before the result.
 #[derive(Serialize, Deserialize)]
 struct Told {
     worked_micros: u64,
@@ -52,7 +51,7 @@ impl Gauge {
         let Effort { worked, passed } = self.read();
         let told = Told { worked_micros: worked.as_micros() as u64, passed_micros: passed.as_micros() as u64 };
         let report = Answer::Report(serde_json::to_string(&told).expect("two numbers are valid JSON"));
-        encode_answer(version, report).pop().filter(|_| version >= 6).unwrap_or_else(progress)
+        encode_answer(version, report).pop().expect("each answer has a frame")
     }
 
     /// Returns the effort since the last reading. It is empty if the kernel does not tell the CPU time.

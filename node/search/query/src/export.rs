@@ -107,15 +107,6 @@ impl QueryService {
 
     /// Fails unless `log` can be exported.
     pub fn check_export(&self, log: LogExpr, range: TimeRange) -> Result<Part, QueryError> {
-        let seen = self.coordinator.seen.borrow();
-        let mut live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node);
-        if let Some(node) = live.find(|node| seen.version_with(*node).is_some_and(|version| version < 6)) {
-            let node = seen.called(node);
-            return Err(QueryError::invalid(format!(
-                "node {node} runs a release that cannot export; upgrade it first"
-            )));
-        }
-        drop(seen);
         let params = QueryParams { limit: u32::MAX, ..QueryParams::range(range.start, range.end, Window::LENGTH) };
         let plan = plan(&Expr::Log(log), &params).map_err(QueryError::invalid)?;
         let part = plan.part().expect("a log query reads records");

@@ -25,9 +25,8 @@ pub struct Largest {
 }
 
 impl QueryService {
-    /// Like [`QueryService::evaluate`], but keeps the series with the largest sums if there are too many. If a node of an
-    /// older release refuses the series of an aggregation by one label, or their points are too many, keeps those of the
-    /// newest lines.
+    /// Like [`QueryService::evaluate`], but keeps the series with the largest sums if there are too many. If the points of
+    /// an aggregation by one label are too many, keeps the series of the newest lines.
     pub async fn evaluate_largest(
         &self,
         scope: &Scope,
@@ -35,7 +34,7 @@ impl QueryService {
         params: &QueryParams,
     ) -> Result<Evaluated<Largest>, QueryError> {
         let error = match self.largest(scope, expr, params).await {
-            Err(error) if exceeds_memory(&error) => error,
+            Err(error) if has_too_many_points(&error) => error,
             other => return other,
         };
         let mut narrowed = expr.clone();
@@ -101,10 +100,9 @@ impl QueryService {
     }
 }
 
-/// Tells whether a query has failed because of the number of its series. Nodes send such errors as text.
-fn exceeds_memory(error: &QueryError) -> bool {
-    let causes = [EvalError::SeriesMax(logql::INNER_SERIES_MAX), EvalError::CellsMax(logql::CELLS_MAX)];
-    causes.iter().any(|cause| error.to_string().starts_with(&cause.to_string()))
+/// Nodes send errors as text.
+fn has_too_many_points(error: &QueryError) -> bool {
+    error.to_string().starts_with(&EvalError::CellsMax(logql::CELLS_MAX).to_string())
 }
 
 /// Returns the label and the inner aggregation of a query such as `sum by (label) (count_over_time(…))`.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use logmesh_analysis::compare::{Choice, Comparison, LineSet, Report, SampleLimit, Samples};
-use logmesh_analysis::miner::{LevelPart, Pattern, merge_patterns};
+use logmesh_analysis::miner::{Pattern, merge_patterns};
 use logmesh_analysis::words::all_streams;
 use logmesh_logql::{self as logql, Expr, LogExpr, QueryParams, Stage, json_string_bytes};
 use logmesh_protocol::query::Completeness;
@@ -77,12 +77,7 @@ impl QueryService {
 
     /// Returns the common patterns of lines, the most frequent first.
     pub async fn patterns(&self, scope: &Scope, query: PatternsQuery) -> Result<Evaluated<Vec<Pattern>>, QueryError> {
-        let parts_of = |outcome| match outcome {
-            Outcome::LevelPatterns(parts) => parts,
-            Outcome::Patterns(part) => vec![LevelPart::unknown(part)],
-            // A scan returns only results of its own kind.
-            _ => Vec::new(),
-        };
+        let parts_of = |outcome| if let Outcome::LevelPatterns(parts) = outcome { parts } else { Vec::new() };
         let merge = move |outcomes: Vec<Outcome>| Ok(merge_patterns(outcomes.into_iter().flat_map(parts_of).collect()));
         let mut doubts = self.discarded(scope, Lines::of_text(&query.query, query.range)).await?;
         combine(&mut doubts, self.double_weight(scope, count_of(&query.query, query.range)).await);

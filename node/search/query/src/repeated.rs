@@ -1,38 +1,32 @@
 //! Finds entries that several nodes have received, so that metric queries count them only once.
 //!
-//! Nodes compare footprints (`compare.rs`). While the mesh has a node of 393e3fe, they compare slots of time (`search.rs`), and
-//! with older ones the results of LogQL (`old.rs`). A background job does most of the comparison in advance (`checker.rs`).
+//! Nodes compare footprints (`compare.rs`). A background job does most of the comparison in advance (`checker.rs`).
 
 mod checker;
 mod checking;
 mod compare;
 mod moved;
-mod old;
-mod search;
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use logmesh_api::explain::Explanation;
-use logmesh_logql::{Part, Partial, QueryParams, Repeated, Source, parse, plan};
+use logmesh_logql::{Part, Partial, QueryParams, Repeated, parse, plan};
 use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::query::{Completeness, Doubt};
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_runtime::announce::FOOTPRINTS;
 use tracing::debug;
 
 use self::moved::compare_parts;
-use self::search::Search;
-use super::compared::{Searched, Shared};
+use super::compared::Searched;
 use super::coordinate::ScanResults;
 use super::error::QueryError;
 use super::pacing::Moving;
 use super::service::QueryService;
 use super::tenants::{Reading, Scope};
 use super::unshared::{Sharing, Unshared};
-use super::wire::{Listing, Outcome, Work};
+use super::wire::Work;
 
 impl QueryService {
     /// Returns the doubt about an estimate from the lines of `part`, from which repeated entries cannot be subtracted. The
@@ -63,7 +57,6 @@ impl QueryService {
         let erasures = self.erasures();
         if erasures != before {
             self.comparisons.clear();
-            self.known_slots.clear();
         }
         erasures
     }
@@ -155,12 +148,11 @@ async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Found {
         (table.rows().any(MemberRow::has_released), table.members().count() <= copies)
     });
     let (has_released, is_mirrored) = placement.await.unwrap_or_default();
-    let shares_streams = has_released || reads_archive;
     found.scope.reading = Reading::steady(false);
-    found.search(service, part, shares_streams).await;
+    found.search(service, part).await;
     if found.searched > Searched::All && (has_released && is_mirrored || reads_archive) {
         found.scope.reading = Reading::steady(true);
-        found.search(service, part, shares_streams).await;
+        found.search(service, part).await;
     }
     found
 }
@@ -188,14 +180,11 @@ impl Found {
         }
     }
 
-    async fn search(&mut self, service: &QueryService, part: &Part, shares_streams: bool) {
+    async fn search(&mut self, service: &QueryService, part: &Part) {
         let (mut repeated, erasures) = (Repeated::default(), service.erasures());
         (self.searched, self.has_failed) = (Searched::All, false);
         for source in part.sources() {
-            let searched = match compares_footprints(service) {
-                true => compare::compare(service, self, &source, &mut repeated).await,
-                false => add_with_older_nodes(service, (&self.scope, shares_streams), &source, &mut repeated).await,
-            };
+            let searched = compare::compare(service, self, &source, &mut repeated).await;
             service.forget_if_erased(&erasures);
             let searched = searched.inspect_err(|reason| debug!(%reason, "search for duplicates failed"));
             self.has_failed |= searched.is_err();
@@ -203,64 +192,6 @@ impl Found {
         }
         self.rows = repeated.into_rows();
     }
-}
-
-async fn add_with_older_nodes(
-    service: &QueryService,
-    (scope, shares_streams): (&Scope, bool),
-    source: &Source,
-    repeated: &mut Repeated,
-) -> Result<Searched, QueryError> {
-    // While only origins scan their segments, few streams are in several scans, so their times are not worth asking for.
-    let shared = match shares_streams && !has_old_nodes(service) {
-        true => shared_spans(service, scope, source).await?,
-        false => {
-            let (range, selectors) = (source.range(), vec![source.selector()]);
-            let listed = service.scan(scope, Work::Streams { range, selectors, list: Listing::Streams }).await?;
-            Shared {
-                streams: shared_streams(listed),
-                ranges: vec![TimeRange { start: Timestamp::MIN, end: Timestamp::MAX }],
-            }
-        }
-    };
-    if shared.streams.is_empty() {
-        Ok(Searched::All)
-    } else if has_old_nodes(service) {
-        old::search(service, scope, source, repeated).await
-    } else {
-        Search::new(service, scope, source, shared).run(repeated).await
-    }
-}
-
-async fn shared_spans(service: &QueryService, scope: &Scope, source: &Source) -> Result<Shared, QueryError> {
-    let outcomes = service.scan(scope, Work::Spans(source.range(), source.selector())).await?.outcomes.into_iter();
-    let spans = outcomes.flat_map(|outcome| if let Outcome::Spans(spans) = outcome { spans } else { Vec::new() });
-    service.run_blocking(|| Shared::of(spans.collect())).await
-}
-
-/// Returns the hashes of the streams that several nodes have, in ascending order. Drops the results, because they hold a
-/// permit to run a query, and the next scan needs one, too.
-fn shared_streams(results: ScanResults) -> Vec<u64> {
-    let lists = results
-        .outcomes
-        .iter()
-        .filter_map(|outcome| if let Outcome::Streams(list) = outcome { Some(list) } else { None });
-    let mut seen = BTreeSet::new();
-    let shared: BTreeSet<u64> =
-        lists.flatten().filter(|labels| !seen.insert(*labels)).map(Repeated::hash_of_stream).collect();
-    shared.into_iter().collect()
-}
-
-/// Returns whether all live nodes can decode a [`NewsQuery`](crate::compared::NewsQuery).
-fn compares_footprints(service: &QueryService) -> bool {
-    let seen = service.coordinator.seen.borrow();
-    let has_fact = |node| seen.facts.get(node).is_some_and(|facts| facts.contains_key(FOOTPRINTS));
-    seen.view.peers.iter().all(|(node, peer)| !peer.live || seen.version_with(*node).is_none() || has_fact(node))
-}
-
-/// Returns whether a live node cannot decode a [`SlotQuery`](crate::compared::SlotQuery).
-fn has_old_nodes(service: &QueryService) -> bool {
-    super::older::has_node_before(&service.coordinator.seen.borrow(), 6)
 }
 
 fn partials(results: ScanResults) -> Vec<Partial> {

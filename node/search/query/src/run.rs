@@ -7,8 +7,6 @@ mod fields;
 mod footprints;
 mod open;
 mod quality;
-mod slots;
-mod spans;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -196,8 +194,6 @@ impl Run<'_> {
             Work::Patterns(query) => self.patterns(&query),
             Work::Compare(comparison) => self.compare(&comparison),
             Work::Pass(..) => unreachable!("a pass runs as a part with the memory of this node"),
-            Work::Slots(query) => self.slots(&query),
-            Work::Spans(range, selector) => self.spans(range, &selector),
             Work::News(query) => self.news(&query),
             Work::Suspects(query) => self.suspects(&query),
             Work::CrossCheck(query) => self.cross_check(&query),
@@ -417,11 +413,7 @@ impl Run<'_> {
             runner.add_rows(rows).map(|()| ControlFlow::Continue(())).map_err(|error| error.to_string())
         })?;
         read.rows_kept = runner.stats().rows_kept;
-        let miner = runner.into_miner();
-        Ok(read.with(match query.wants_levels() {
-            true => Outcome::LevelPatterns(miner.finish_by_level()),
-            false => Outcome::Patterns(miner.finish()),
-        }))
+        Ok(read.with(Outcome::LevelPatterns(runner.into_miner().finish())))
     }
 
     fn compare(&self, comparison: &Comparison) -> Result<Scanned, String> {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use logmesh_api::explain::Explanation;
 use logmesh_logql::Plan;
 use logmesh_protocol::query::{Arrival, Completeness, Doubt, Forwarded};
-use logmesh_runtime::limits::{Limit, Limiter};
+use logmesh_runtime::limits::Limiter;
 use logmesh_runtime::mesh::Join;
 use logmesh_runtime::metrics::Metrics;
 use logmesh_runtime::policies::{Policies, uncollected};
@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::admit::Admitted;
-use super::compared::{Comparisons, KnownSlots};
+use super::compared::Comparisons;
 use super::completeness::{combine, name_missing};
 use super::coordinate::{Coordinator, ScanResults};
 use super::discards::Discards;
@@ -45,7 +45,6 @@ pub struct QueryService {
     /// Maximum time for each stage of a query: the wait for admission, a scan, and the merge.
     pub(super) timeout: Duration,
     pub(super) comparisons: Comparisons,
-    pub(super) known_slots: KnownSlots,
     pub(super) unshared: Unshared,
     pub(super) answers: Answers,
     pub(super) discards: Discards,
@@ -99,7 +98,6 @@ impl QueryService {
             metrics: metrics.clone(),
             timeout: config.query.timeout,
             comparisons: Comparisons::new(config.memory().comparisons),
-            known_slots: KnownSlots::default(),
             unshared: Unshared::default(),
             answers: Answers::default(),
             discards: Discards::default(),
@@ -175,9 +173,7 @@ impl QueryService {
         let (join, range) = (self.join.borrow().clone(), work.range());
         let horizon = self.horizon.lock().clone();
         let of_forwarders = horizon.judge(scope, &work)?;
-        // Whether a query exceeds its limit must not depend on earlier queries.
-        let is_limited = self.limiter.readers(&scope.tenants).max(Limit::ScannedBytes) < u64::MAX;
-        let work = if scope.uses_cache && !is_limited { work } else { work.uncached() };
+        let work = if scope.uses_cache { work } else { work.uncached() };
         let results = self.admit_and_run(scope, work, admitted).await;
         if let Err(QueryError::Busy(_)) = results {
             self.metrics.queries_refused.inc();

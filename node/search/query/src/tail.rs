@@ -32,8 +32,7 @@ use tracing::debug;
 
 use super::coordinate::Coordinator;
 use super::local::Local;
-use super::older::note_older_readers;
-use super::wire::{Ask, Follow, Work, encode_ask};
+use super::wire::{Ask, Follow, encode_ask};
 
 /// Records of one node. The first update of a node is empty and confirms that the node sends all records from then on.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -69,7 +68,6 @@ pub enum TailEvent {
 pub struct MeshTail {
     events: mpsc::Receiver<TailEvent>,
     followed: FollowedNodes,
-    work: Work,
     _nodes: AbortOnDropHandle<()>,
 }
 
@@ -130,7 +128,7 @@ impl Coordinator {
     pub async fn follow(&self, follow: Follow) -> MeshTail {
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let (pending, mut all_started) = mpsc::channel(1);
-        let (followed, work) = (FollowedNodes::default(), Work::Part(follow.part.clone()));
+        let followed = FollowedNodes::default();
         let nodes = Nodes {
             node: self.node,
             net: self.net.clone(),
@@ -143,7 +141,7 @@ impl Coordinator {
         let nodes = AbortOnDropHandle::new(tokio::spawn(nodes.run(pending)));
         // Nothing is sent on this channel. It closes when all nodes have confirmed and dropped their senders.
         let _ = timeout(START_TIMEOUT, all_started.recv()).await;
-        MeshTail { events: receiver, followed, work, _nodes: nodes }
+        MeshTail { events: receiver, followed, _nodes: nodes }
     }
 
     /// Returns the members whose new records `tail` may lack. Members that shut down cleanly are not among them,
@@ -153,7 +151,6 @@ impl Coordinator {
         let live: BTreeSet<NodeId> =
             self.seen.borrow().view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node).collect();
         let mut completeness = self.held_records();
-        note_older_readers(&self.seen.borrow(), &tail.work, |node| followed.contains(&node), &mut completeness);
         let mut note = |node, reason| {
             completeness.note(MissingFrom { node, reason, included_until: None, at_least_batches: 0 });
         };
@@ -322,5 +319,5 @@ const NAMED_MAX: usize = 100;
 const START_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause before a lost node is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Version of the encoding of [`TailUpdate`], the same in message versions 3 and 4.
+/// Version of the encoding of [`TailUpdate`].
 const VERSION: u8 = 1;

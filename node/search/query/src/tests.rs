@@ -17,7 +17,7 @@ use logmesh_protocol::replica::{Announcement, Input, Peer, Recovered, RecoveredS
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{Instant, Now, TimeRange, Timestamp};
-use logmesh_runtime::announce::{Seen, WORDS};
+use logmesh_runtime::announce::Seen;
 use logmesh_runtime::limits::Limiter;
 use logmesh_runtime::mesh::{Command, Join, Mesh};
 use logmesh_runtime::metrics::Metrics;
@@ -150,12 +150,11 @@ async fn a_count_whose_first_slice_is_refused_is_counted() {
     assert_eq!(node.counted(), (1, 1));
 }
 
-/// The messages are those of the releases.
+/// Nodes send these messages as text.
 #[tokio::test]
 async fn the_fault_of_a_peer_is_not_blamed_on_the_query() {
     for (message, expected) in [
         ("a node could not read its store: hash mismatch", QueryError::NodeFailed as fn(String) -> QueryError),
-        ("the store could not be read: hash mismatch", QueryError::NodeFailed),
         ("a scan failed with an internal error; see the log of the node that ran it", QueryError::NodeFailed),
         ("the entries exceed 9 bytes; use a lower limit", QueryError::Invalid),
     ] {
@@ -165,31 +164,6 @@ async fn the_fault_of_a_peer_is_not_blamed_on_the_query() {
             error = node.error(ERRORS) => assert_eq!(error, expected(message.to_owned())),
             () = peer.serve(Some(message)) => panic!("the peer has stopped"),
         }
-    }
-}
-
-#[tokio::test]
-async fn words_that_an_older_release_has_searched_get_a_warning() {
-    let (node, mut peer) = (Node::start(&[]).await, Node::start(&[]).await);
-    node.meet(&peer);
-    let id = peer.service.coordinator.node;
-    let queries =
-        [ERRORS, r#"{app="a"} |* "error""#, r#"{app="a"} !* "info""#, r#"count_over_time({app="a"} | fields [1h])"#];
-    let check = async {
-        let older = [false, true, true, true];
-        for (fact, value, expected) in [("version", "2", older), (WORDS, "1", older), (WORDS, "2", [false; 4])] {
-            let facts = [(id, Arc::new([(fact.to_owned(), value.to_owned())].into()))].into();
-            node.seen.send_modify(|seen| *seen = Arc::new(Seen { view: seen.view.clone(), facts, ..Seen::default() }));
-            let asked = queries.into_iter().zip(expected).map(async |(query, warns)| {
-                let (_, said) = node.service.evaluate(&scope(), &parse(query).unwrap(), &whole_range()).await.unwrap();
-                assert_eq!(said.warnings().concat().contains("older release"), warns, "{query}: {said}");
-            });
-            futures::future::join_all(asked).await;
-        }
-    };
-    tokio::select! {
-        () = check => {}
-        () = peer.serve(None) => panic!("the peer has stopped"),
     }
 }
 

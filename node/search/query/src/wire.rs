@@ -50,14 +50,13 @@ pub enum Ask {
     /// Starts a tail over the records that the node accepts from now on. Answered with a sequence of
     /// `TailUpdate`s, which ends only when the request is cancelled or the node stops.
     Follow(Box<Follow>),
-    /// Like [`Ask::Scan`], but only for the streams that match a selector. An older release cannot decode this and stays
-    /// silent, so it never returns other streams.
+    /// Like [`Ask::Scan`], but only for the streams that match a selector.
     ScanWithin(Box<Scan>, String),
-    /// Like [`Ask::Survey`], but only for a node with the coordinator's member table. Needs message version 6.
+    /// Like [`Ask::Survey`], but only for a node with the coordinator's member table.
     Brief(BriefSurvey),
-    /// Evaluates a query over extents of the archive. Needs message version 6.
+    /// Evaluates a query over extents of the archive.
     ScanArchive(Box<ArchiveScan>),
-    /// Asks for the cross-checks from a window on that are newer than those of a list. Needs message version 7.
+    /// Asks for the cross-checks from a window on that are newer than those of a list.
     CrossChecks(SavedChecks, Window),
 }
 
@@ -136,15 +135,14 @@ pub enum Answer {
     /// (see `is_fault_of_node`).
     Failed(String),
     /// The node may no longer have all segments that it wrote. After it answered the survey, it lost its disk, left the
-    /// mesh, restarted or began to stop. The coordinator must start the query again. An old coordinator that cannot decode
-    /// this answer treats the node as silent.
+    /// mesh, restarted or began to stop. The coordinator must start the query again.
     Unvouched,
-    /// The node's report of a scan (see `super::explain`). It follows [`Answer::Scanned`] from message version 6 on.
+    /// The node's report of a scan (see `super::explain`). It follows [`Answer::Scanned`].
     /// Reports before the result tell the effort of the node (see `super::effort`).
     Report(String),
     /// The node cannot answer [`Ask::Brief`], because its member table differs.
     OtherMembers,
-    /// It follows [`Answer::Scanned`] from message version 6 on, in a mesh with an archive. It also precedes the
+    /// It follows [`Answer::Scanned`] in a mesh with an archive. It also precedes the
     /// [`Answer::Survey`] of a node that lists its own segments.
     Archive(ArchiveNote),
     /// The answer to [`Ask::CrossChecks`].
@@ -240,15 +238,9 @@ pub(crate) struct Report {
 
 /// Encodes a request in `version`, which must be in [`Versions::PRESENT`].
 pub(crate) fn encode_ask(version: u8, ask: &Ask) -> Bytes {
-    let mut ask = ask.clone();
-    if let Ask::Scan(scan) | Ask::ScanWithin(scan, _) = &mut ask
-        && let (Work::Pass(part, _), ..6) = (&scan.work, version)
-    {
-        scan.work = Work::Part(part.clone());
-    }
-    let plain = codec::encode(version, &ask);
+    let plain = codec::encode(version, ask);
     // A list of segments repeats a few journals. Uncompressed, that of a month could exceed the limit of a request.
-    let compressed = (version >= 7 && plain.len() >= COMPRESSED_BYTES_MIN).then(|| zstd::bulk::compress(&plain, 1));
+    let compressed = (plain.len() >= COMPRESSED_BYTES_MIN).then(|| zstd::bulk::compress(&plain, 1));
     compressed.and_then(Result::ok).unwrap_or(plain).into()
 }
 
@@ -285,17 +277,15 @@ pub(super) fn unreadable(error: ReadError) -> String {
 
 /// Returns whether a scan failed with `message` because its node could not read its store or has a bug.
 pub(super) fn is_fault_of_node(message: &str) -> bool {
-    [UNREADABLE, UNREADABLE_OF_FIRST_RELEASE, PANICKED].iter().any(|start| message.starts_with(start))
+    [UNREADABLE, PANICKED].iter().any(|start| message.starts_with(start))
 }
 
 /// The byte after the version in [`Ask::Survey`] and [`Ask::Brief`].
 const SURVEY_VARIANTS: [u8; 2] = [0, 4];
-/// Size from which a request of version 7 is sent as a zstd frame, whose first byte is no version.
+/// Size from which a request is sent as a zstd frame, whose first byte is no version.
 const COMPRESSED_BYTES_MIN: usize = 64 << 10;
 /// The start of the message for a store that cannot be read. Coordinators recognise this text, so it must not change.
 const UNREADABLE: &str = "a node could not read its store: ";
-/// Like [`UNREADABLE`], from a node of release d39dcb6.
-const UNREADABLE_OF_FIRST_RELEASE: &str = "the store could not be read: ";
 /// The message of a scan that has panicked.
 pub(super) const PANICKED: &str = "a scan failed with an internal error; see the log of the node that ran it";
 

@@ -20,7 +20,6 @@ use logmesh_protocol::time::TimeRange;
 
 use super::completeness::combine;
 use super::error::QueryError;
-use super::older::{has_node_before, live_older_readers};
 use super::overview::StreamSet;
 use super::saved_fields::SavedFields;
 use super::service::QueryService;
@@ -87,9 +86,6 @@ impl<'a> WordSearch<'a> {
         self.notes.extend(dialects::hint(text, &self.within));
         let query = self.query_with(&words, &self.fields)?;
         self.notes.extend(words.notes.iter().map(|note| (*note).to_owned()));
-        if query.stages.iter().any(Stage::is_addition) {
-            self.notes.extend(self.about_older_nodes().map(str::to_owned));
-        }
         Ok(Translation { query: query.to_string(), is_logql: false, highlights: words.highlights(), notes: self.notes })
     }
 
@@ -342,15 +338,6 @@ impl<'a> WordSearch<'a> {
         combine(&mut self.completeness, completeness);
         Ok(streams)
     }
-
-    /// Returns a note if a live node reads words in another way, or not at all.
-    fn about_older_nodes(&self) -> Option<&'static str> {
-        let seen = self.service.coordinator.seen.borrow();
-        if has_node_before(&seen, WORDS_VERSION) {
-            return Some(OLDER_NODES);
-        }
-        (!live_older_readers(&seen).is_empty()).then_some(PLAIN_NODES)
-    }
 }
 
 /// Returns the tests for the usual cases of a name that a term lacks.
@@ -379,16 +366,10 @@ fn last_word(name: &str) -> &str {
     name.rsplit(|letter: char| !letter.is_ascii_alphanumeric()).find(|word| !word.is_empty()).unwrap_or_default()
 }
 
-const OLDER_NODES: &str = "some nodes run an older release that cannot search for words; if only they have some lines, \
-                           the answer is marked as incomplete";
-const PLAIN_NODES: &str = "some nodes run an older release that misses escaped words and some fields; if they search \
-                           lines, the answer is marked as incomplete";
 const HEAVY_SELECTOR: &str =
     "has too large regular expressions in its selector; remove it, and save it with a simpler one";
 /// Maximum cost of the selectors of the saved fields in one search. Beyond it, templates would compile them for each line.
 const SELECTORS_COST_MAX: usize = 8 << 20;
-/// The first message version whose nodes read `|*` and `fields`.
-const WORDS_VERSION: u8 = 6;
 /// Maximum terms whose readings are tried, because each try is a query. Further terms have their likely readings.
 const TRIES_MAX: usize = 12;
 /// Maximum fields that a client can ask for beside those of the words.

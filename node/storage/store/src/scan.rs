@@ -60,7 +60,7 @@ use crate::scan::hidden::KnownHidden;
 pub use crate::scan::hidden::{Hiding, Needed};
 use crate::scan::in_order::{ALONE, ALONE_FOR_FEW, Pace, in_order};
 pub use crate::scan::list::StreamRequest;
-pub(crate) use crate::scan::list::{batches, spans, spans_of_batches, streams};
+pub(crate) use crate::scan::list::{batches, spans_of_batches, streams};
 use crate::scan::narrow::Narrower;
 pub(crate) use crate::scan::news::news;
 pub use crate::scan::news::{News, NewsRequest};

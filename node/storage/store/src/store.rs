@@ -38,7 +38,7 @@ use crate::quarantine;
 use crate::recover::Recovered;
 use crate::scan::{
     AcceptedSink, News, NewsRequest, Page, Portion, ScanCaches, ScanOutcome, ScanRequest, Scanned, StreamRequest,
-    TextRequest, Unread, batches, news, portions, scan, scan_accepted, spans, spans_of_batches, streams,
+    TextRequest, Unread, batches, news, portions, scan, scan_accepted, spans_of_batches, streams,
 };
 use crate::seal::{Priority, seal};
 use crate::settings::{SETTING_BYTES_MAX, Settings};
@@ -282,22 +282,13 @@ impl Store {
         streams(&self.scan_view(), request, segments, sink)
     }
 
-    /// Returns the requested streams of a segment, each with two times between which its records are, inclusively. Leaves
-    /// out batches that are damaged or unreadable, which a scan reports.
-    pub fn spans(
-        &self,
-        request: StreamRequest<'_>,
-        segment: &SegmentId,
-    ) -> Result<impl Iterator<Item = (Arc<Labels>, (Timestamp, Timestamp))> + use<>, ReadError> {
-        spans(&self.scan_view(), request, segment)
-    }
-
     /// Returns the footprints of the entries that the caller does not know yet. Reads no block.
     pub fn news(&self, request: NewsRequest<'_>) -> News {
         news(&self.scan_view(), request)
     }
 
-    /// Like [`Store::spans`], for some batches and the others of their extents. Returns `None` if any cannot be read.
+    /// Returns the requested streams of some batches and of the others of their extents, each with two times between which its
+    /// records are, inclusively. Returns `None` if any batch cannot be read.
     pub fn spans_of_batches(
         &self,
         request: StreamRequest<'_>,

@@ -119,7 +119,7 @@ impl Drilldown {
 
     fn exceed_series(&self) {
         let by = |name: &str| format!(r#"sum by ({name}) (count_over_time({{app="ids"}} | logfmt | {name}!="" [1m]))"#);
-        // There are 1,200 groups, and more ids than an older release can group.
+        // There are 1,200 groups, and more ids than a scan without passes can group.
         for (name, value, lines) in [("group", "7", 617.0), ("id", "0", 1.0)] {
             let answer = self.chart(&by(name));
             let sums = sums(&answer, name);

@@ -8,7 +8,7 @@ use super::*;
 
 const HOUR: TimeRange = TimeRange { start: Timestamp::from_nanos(0), end: Timestamp::from_nanos(3_600_000_000_000) };
 
-fn mine(lines: &[&str]) -> PatternPart {
+fn mine(lines: &[&str]) -> Vec<LevelPart> {
     let mut miner = Miner::new(HOUR, Duration::from_secs(60));
     for (at, line) in lines.iter().enumerate() {
         miner.add(line, Timestamp::from_nanos(at as i64 * 30_000_000_000));
@@ -16,8 +16,8 @@ fn mine(lines: &[&str]) -> PatternPart {
     miner.finish()
 }
 
-fn merged(parts: Vec<PatternPart>) -> Vec<Pattern> {
-    merge_patterns(parts.into_iter().map(LevelPart::unknown).collect())
+fn merged(parts: Vec<Vec<LevelPart>>) -> Vec<Pattern> {
+    merge_patterns(parts.concat())
 }
 
 fn patterns(lines: &[&str]) -> Vec<(String, u64)> {
@@ -107,7 +107,7 @@ fn patterns_of_different_nodes_are_merged() {
     let found = merged(parts.clone());
     assert_eq!(found.iter().map(|found| found.pattern.as_str()).collect::<Vec<_>>(), ["login of <_> ok", "other <_>"]);
     assert_eq!(found[0].samples, [(0, 3)]);
-    let reversed: Vec<PatternPart> = parts.into_iter().rev().collect();
+    let reversed: Vec<_> = parts.into_iter().rev().collect();
     assert_eq!(merged(reversed), found);
 }
 
@@ -118,8 +118,7 @@ fn a_pattern_has_the_samples_of_each_level() {
         miner.add_with_level(line, HOUR.start, level);
     }
     assert_eq!(merged(vec![miner.clone().finish()])[0].samples, [(0, 4)]);
-    // The second part is the answer of a release that knows no levels.
-    let found = merge_patterns([miner.finish_by_level(), vec![LevelPart::unknown(mine(&["call 5"]))]].concat());
+    let found = merged(vec![miner.finish(), mine(&["call 5"])]);
     let levels = [("error", 2), ("unknown", 2), ("info", 1)].map(|(level, count)| (level.into(), vec![(0, count)]));
     assert_eq!(found, [Pattern { pattern: "call <_>".into(), samples: vec![(0, 5)], levels: levels.into() }]);
 }
@@ -128,7 +127,7 @@ fn a_pattern_has_the_samples_of_each_level() {
 fn the_number_of_levels_is_bounded() {
     let mut miner = Miner::new(HOUR, Duration::from_secs(60));
     (0..100).for_each(|level| miner.add_with_level("a line", HOUR.start, &level.to_string()));
-    let found = merge_patterns(miner.finish_by_level());
+    let found = merge_patterns(miner.finish());
     assert_eq!((found[0].levels.len(), &found[0].samples[..]), (LEVELS_MAX, &[(0, 100)][..]));
 }
 
@@ -177,7 +176,7 @@ proptest! {
 }
 
 #[test]
-fn the_size_of_patterns_is_bounded_and_they_can_be_split() {
+fn the_size_of_patterns_is_bounded() {
     let mut miner = Miner::new(HOUR, Duration::from_secs(1));
     let (long_word, long_gap) = ("x".repeat(250_000), " ".repeat(250_000));
     for number in 0..2 * CLUSTERS_MAX as i64 {
@@ -192,11 +191,4 @@ fn the_size_of_patterns_is_bounded_and_they_can_be_split() {
     let found = miner.finish();
     let bytes = logmesh_base::codec::encode(1, &found).len();
     assert!(bytes < 8 << 20, "{bytes} bytes");
-    let (count, whole) = (found.len(), merged(vec![found.clone()]));
-    let parts = found.split(bytes / 10);
-    assert!((8..40).contains(&parts.len()), "{}", parts.len());
-    assert_eq!(parts.iter().map(PatternPart::len).sum::<usize>(), count);
-    assert!(parts.iter().all(|part| logmesh_base::codec::encode(1, part).len() <= bytes / 5));
-    assert_eq!(merged(parts), whole);
-    assert_eq!(PatternPart::default().split(1), [PatternPart::default()]);
 }

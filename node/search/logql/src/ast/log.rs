@@ -120,7 +120,7 @@ impl Stage {
         }))
     }
 
-    /// Returns whether a template of the stage may have another result for times in older releases.
+    /// Returns whether a template of the stage may have another result for times in a deletion.
     pub fn has_newer_times(&self) -> bool {
         self.templates().any(|template| logmesh_template::has_newer_times(template))
     }
@@ -169,7 +169,7 @@ impl Stage {
         self.is_parser() || matches!(self, Stage::Unpack)
     }
 
-    /// Returns whether the stage is an addition to Loki's LogQL, which nodes of older releases cannot read.
+    /// Returns whether the stage is an addition to Loki's LogQL.
     pub fn is_addition(&self) -> bool {
         matches!(self, Stage::Fields(_)) || self.searches_metadata()
     }

@@ -8,11 +8,6 @@ const WIDTH: usize = 100;
 
 /// Returns the query formatted for people.
 pub fn pretty(expr: &Expr) -> String {
-    let text = wrapped(expr);
-    crate::parser::with_lower_keywords(&text).unwrap_or(text)
-}
-
-fn wrapped(expr: &Expr) -> String {
     let text = expr.to_string();
     if text.chars().count() <= WIDTH {
         return text;

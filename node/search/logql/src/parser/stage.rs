@@ -20,7 +20,7 @@ impl Parser<'_> {
         self.take();
         let keyword = self.keyword_at(0);
         let stage = match keyword.as_deref() {
-            // Stored queries and older nodes write `| JSON != "x"` for a label.
+            // Stored queries have `| JSON != "x"` for a label.
             word if word != self.peek_word() && self.comparison_at(1) => Self::label_filter_stage,
             Some("json") => Self::json,
             Some("logfmt") => Self::logfmt,

@@ -1,7 +1,7 @@
 //! The encoding of [`Partial::Log`](super::Partial::Log) between nodes: its streams, then its entries.
 //!
 //! The encoding of an entry has no place for [`Entry::stored_metadata`]. These fingerprints follow the streams as a further
-//! set of labels, to which no entry refers. A release that does not know them ignores such a stream.
+//! set of labels, to which no entry refers.
 
 use logmesh_base::record::Labels;
 use serde::de::Error;
@@ -47,12 +47,6 @@ mod tests {
     use super::super::Partial;
     use super::*;
 
-    /// The type as the releases d39dcb6 and d5ca4a2 decode it.
-    #[derive(Debug, Deserialize)]
-    enum Released {
-        Log { streams: Vec<Labels>, entries: Vec<Entry> },
-    }
-
     fn entry(stored_metadata: Option<u64>) -> Entry {
         Entry {
             stream: 0,
@@ -68,16 +62,14 @@ mod tests {
     }
 
     #[test]
-    fn fingerprints_arrive_and_older_releases_read_the_same_entries() {
+    fn fingerprints_arrive() {
         for fingerprints in [&[None][..], &[Some(0)], &[Some(u64::MAX), None, Some(7)]] {
             // A client can give its stream this label.
             let stream = Labels::new([(FINGERPRINTS.to_owned(), "0:1".to_owned())]);
             let entries = fingerprints.iter().copied().map(entry).collect();
-            let partial = Partial::Log { streams: vec![stream.clone()], entries };
+            let partial = Partial::Log { streams: vec![stream], entries };
             let bytes = encode(3, &partial);
             assert_eq!(decode::<Partial>(3, &bytes).unwrap(), partial);
-            let Released::Log { streams, entries } = decode(3, &bytes).unwrap();
-            assert_eq!((&streams[0], entries), (&stream, vec![entry(None); fingerprints.len()]));
         }
     }
 

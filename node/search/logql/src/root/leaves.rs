@@ -41,7 +41,6 @@ pub(super) struct Leaves<'a> {
 /// Adds the result of a node. `all` has the tables of the range aggregations from the index `first` on.
 pub(super) fn add(all: &mut [Merged], first: usize, count: usize, partial: Partial) -> Result<(), EvalError> {
     match partial {
-        // Older releases know no passes, and return all series of all aggregations.
         Partial::Metric { leaves } if leaves.len() == count => {
             for (merged, parts) in all.iter_mut().zip(leaves.into_iter().skip(first)) {
                 parts.into_iter().try_for_each(|part| merged.add_series(part))?;
@@ -120,9 +119,8 @@ impl Merged {
         part.add_to(&mut self.groups).ok_or_else(|| mismatch("invalid groups"))
     }
 
-    fn add_series(&mut self, mut part: SeriesPart) -> Result<(), EvalError> {
+    fn add_series(&mut self, part: SeriesPart) -> Result<(), EvalError> {
         self.prepare()?;
-        part.upgrade();
         self.check_fit(&part)?;
         let table = &mut self.groups.table;
         let group = table.keys.place(&key::of(&part.labels));

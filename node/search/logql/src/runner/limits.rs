@@ -13,7 +13,7 @@ use crate::plan::{CELLS_MAX, INNER_SERIES_MAX, PANES_MAX, VALUES_MAX};
 /// The limits of one runner.
 #[derive(Debug)]
 pub(super) enum Limits {
-    /// The fixed numbers of series, cells, panes and values that all releases apply.
+    /// Fixed numbers of series, cells, panes and values.
     Fixed(Lease),
     /// The memory of a pass.
     Memory(Account),

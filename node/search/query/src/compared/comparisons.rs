@@ -5,12 +5,11 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use logmesh_logql::Repeated;
 use logmesh_protocol::time::TimeRange;
 use logmesh_store::Precision;
 use parking_lot::Mutex;
 
-use super::comparison::{Comparison, Searched, common_nanos};
+use super::comparison::{Comparison, common_nanos};
 use super::messages::SEGMENTS_MAX;
 
 /// The memory of a coordinator. Its keys are results of [`Comparisons::name`].
@@ -130,34 +129,6 @@ impl Kept {
         self.by_name.retain(|_, entries| !entries.is_empty());
         self.bytes = self.by_name.values().flatten().map(|entry| entry.bytes).sum();
     }
-}
-
-/// The slots that this node has compared.
-#[derive(Default)]
-pub(crate) struct KnownSlots {
-    pub(crate) state: Mutex<Known>,
-    pub(crate) hasher: RandomState,
-}
-
-impl KnownSlots {
-    /// Forgets all slots.
-    pub(crate) fn clear(&self) {
-        *self.state.lock() = Known::default();
-    }
-}
-
-#[derive(Default)]
-pub(crate) struct Known {
-    /// By the hash of a search and the number of a slot.
-    pub(crate) slots: HashMap<(u64, i64), KnownSlot>,
-    pub(crate) bytes: usize,
-}
-
-pub(crate) struct KnownSlot {
-    /// The entries and squares of its `Count`.
-    pub(crate) entries: (u64, u64),
-    pub(crate) repeated: Option<Repeated>,
-    pub(crate) searched: Searched,
 }
 
 /// Maximum comparisons of the same entries. An answer in parts needs one for each slice.

@@ -1,5 +1,4 @@
-//! The messages with which a coordinator compares footprints. Only nodes with the fact
-//! [`FOOTPRINTS`](logmesh_runtime::announce::FOOTPRINTS) can decode them.
+//! The messages with which a coordinator compares footprints.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -143,5 +142,7 @@ impl Surveyed {
 pub(super) const SEGMENT_BYTES: usize = 80;
 /// Maximum footprints that all nodes together return for one request. They take 32 MB.
 pub(crate) const FOOTPRINTS_MAX: u64 = 1_000_000;
+/// Maximum entries whose hashes a query compares. Rebuilding their lines takes a few CPU seconds.
+pub(crate) const HASHES_MAX: u64 = 8_000_000;
 /// Maximum compared segments that a request lists. They take about 1 MB there.
 pub(super) const SEGMENTS_MAX: usize = 1 << 16;

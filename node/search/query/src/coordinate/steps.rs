@@ -198,10 +198,7 @@ impl Coordinator {
         (range, except): (TimeRange, &[NodeId]),
         brief: &BriefSurvey,
     ) -> Listed {
-        let mut answers = Ok(vec![Answer::OtherMembers]);
-        if node == self.node || self.seen.borrow().version_with(node) >= Some(6) {
-            answers = self.ask(node, Ask::Brief(brief.clone()), self.survey_timeout, None).await;
-        }
+        let mut answers = self.ask(node, Ask::Brief(brief.clone()), self.survey_timeout, None).await;
         if matches!(answers.as_deref(), Ok([Answer::OtherMembers])) {
             answers = self.ask(node, Ask::Survey { range, except: except.to_vec() }, self.survey_timeout, None).await;
         }

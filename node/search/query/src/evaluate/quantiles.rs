@@ -15,7 +15,6 @@ use super::{failure, limited_plan};
 use crate::admit::{Admitted, NoMemory};
 use crate::completeness::combine;
 use crate::error::QueryError;
-use crate::older::has_node_before;
 use crate::service::{Cost, Evaluated, QueryService};
 use crate::tenants::Scope;
 use crate::wire::AnswerError;
@@ -105,7 +104,7 @@ impl Divided<'_> {
     async fn by_focus(&mut self, plan: Plan) -> Result<QueryResult, QueryError> {
         let mut next = Some(Focus::first());
         for _ in 0..SCANS_MAX {
-            let Some(focus) = next.filter(|_| self.all_know_focus()).map(Arc::new) else { break };
+            let Some(focus) = next.map(Arc::new) else { break };
             next = match (self.evaluate(plan.clone().focused(&focus)).await?, focus.outcome()) {
                 (Some(result), Focused::Exact) => return Ok(result),
                 (Some(_), Focused::Again(next)) => Some(next),
@@ -130,11 +129,6 @@ impl Divided<'_> {
         combine(&mut self.completeness, completeness);
         Ok(Some(result))
     }
-
-    /// An older node would not round its samples, so that their surplus copies could not be subtracted.
-    fn all_know_focus(&self) -> bool {
-        !has_node_before(&self.service.coordinator.seen.borrow(), FOCUS_VERSION)
-    }
 }
 
 /// Nodes send errors as text, with their own limits.
@@ -152,5 +146,3 @@ const PARTS: u32 = 4;
 const SCANS_MAX: u32 = 16;
 /// The results have no reservation until the end. As JSON, they may take one of this many parts of a budget.
 const RESULT_PARTS: usize = 8;
-/// The first version of messages whose nodes apply a focus.
-const FOCUS_VERSION: u8 = 7;

@@ -20,7 +20,6 @@ use tracing::{debug, warn};
 use super::checking::{Holders, extend};
 use crate::compared::{AGE_MAX, CrossCheck, SavedChecks};
 use crate::error::QueryError;
-use crate::older::has_node_before;
 use crate::service::QueryService;
 use crate::wire::{Answer, Ask};
 
@@ -55,9 +54,6 @@ struct Checker<'a> {
 impl Checker<'_> {
     async fn run_round(&mut self) -> Result<(), QueryError> {
         let coordinator = &self.service.coordinator;
-        if has_node_before(&coordinator.seen.borrow(), 7) {
-            return Ok(());
-        }
         let state = coordinator.mesh.ask(|replica, _| {
             let mut sizes = BTreeMap::<Window, u64>::new();
             replica.stored_by_window().for_each(|(window, _, bytes)| *sizes.entry(window).or_default() += bytes);

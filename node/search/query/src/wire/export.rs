@@ -41,7 +41,7 @@ pub enum Values {
     Columns { fields: Vec<(String, Kind)>, stripes: bool },
     /// All fields are attributes. Returns the first rows of each stream, and then one in this many.
     Sample(u32),
-    /// Like `Columns`, but some fields are [keys](logmesh_export::is_key). Older nodes refuse this instead of leaving them empty.
+    /// Like `Columns`, but some fields are [keys](logmesh_export::is_key).
     #[expect(missing_docs, reason = "the variant explains its fields")]
     Keys { fields: Vec<(String, Kind)>, stripes: bool },
 }

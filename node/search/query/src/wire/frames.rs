@@ -5,20 +5,17 @@ use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::version::Versions;
 use thiserror::Error;
 
-use super::{Answer, ArchiveNote, Outcome, Report, Scanned};
+use super::{Answer, ArchiveNote, Report, Scanned};
 
 /// Encodes an answer as frames. Splits a large answer into several of about `PART_BYTES` each, so that neither node
 /// needs the memory to encode or decode all of it at once.
-pub fn encode_answer(version: u8, answer: Answer) -> Vec<Bytes> {
-    let mut answer = if version < 5 { downgraded(answer) } else { answer };
+pub fn encode_answer(version: u8, mut answer: Answer) -> Vec<Bytes> {
     let mut frames = Vec::new();
     let report = if let Answer::Scanned(scanned) = &answer { scanned.report.as_ref() } else { None };
-    let report = report.filter(|_| version >= 6).map(|report| Answer::Report(encode_report(report)));
-    let note = if let Answer::Scanned(scanned) = &mut answer { scanned.note.take() } else { None };
-    let note = note.filter(|_| version >= 6).map(Answer::Archive);
-    // Older releases take the last answer to a survey, and ignore this one.
+    let report = report.map(|report| Answer::Report(encode_report(report)));
+    let note = if let Answer::Scanned(scanned) = &mut answer { scanned.note.take().map(Answer::Archive) } else { None };
     let register = if let Answer::Survey { answer, .. } = &mut answer { answer.register.take() } else { None };
-    let register = register.filter(|_| version >= 6).map(|coverage| ArchiveNote::Read { coverage, is_reader: false });
+    let register = register.map(|coverage| ArchiveNote::Read { coverage, is_reader: false });
     for part in register.map(Answer::Archive).into_iter().chain(split(answer)).chain(report).chain(note) {
         let whole = codec::encode(version, &part);
         let mut pieces = whole.chunks(PIECE_BYTES).peekable();
@@ -33,18 +30,6 @@ pub fn encode_answer(version: u8, answer: Answer) -> Vec<Bytes> {
 /// Encodes a report for the coordinator. It is JSON, so that a release can add fields without a new message version.
 fn encode_report(report: &Report) -> String {
     serde_json::to_string(report).expect("a report has only numbers and texts")
-}
-
-/// Converts an answer for a node that does not support message version 5.
-fn downgraded(answer: Answer) -> Answer {
-    let Answer::Scanned(mut scanned) = answer else { return answer };
-    if let Outcome::Partial(partial) = scanned.outcome {
-        match partial.downgraded() {
-            Ok(partial) => scanned.outcome = Outcome::Partial(partial),
-            Err(error) => return Answer::Failed(error.to_string()),
-        }
-    }
-    Answer::Scanned(scanned)
 }
 
 /// Returns the frame that a scanning node sends to show that it is still working.

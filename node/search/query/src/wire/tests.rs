@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use logmesh_analysis::miner::PatternPart;
 use logmesh_logql::{Entry, Pane, Partial, Pass, QueryParams, SeriesLabels, SeriesPart, Summary};
 use logmesh_protocol::id::{Boot, JournalId};
 use logmesh_protocol::record::Labels;
@@ -41,12 +40,6 @@ fn encode_and_decode(answer: Answer) -> Vec<Scanned> {
 }
 
 #[test]
-fn only_nodes_of_version_six_get_the_report_of_a_scan() {
-    let frames = |version| encode_answer(version, scanned(Outcome::Texts(Vec::new()))).len();
-    assert_eq!([frames(5), frames(6)], [1, 2]);
-}
-
-#[test]
 fn a_scan_of_very_many_segments_fits_into_a_request() {
     let segment = |at: u32| {
         let journal = JournalId { node: NodeId::from_bytes([(at % 3) as u8; 32]), boot: Boot::from_bytes([2; 16]) };
@@ -59,9 +52,9 @@ fn a_scan_of_very_many_segments_fits_into_a_request() {
     };
     let assigned = (0..100_000).map(segment).collect();
     let ask = Ask::Scan(Box::new(Scan { tenants: Vec::new(), work: Work::Patterns(query), own: None, assigned }));
-    let [plain, compressed] = [6, 7].map(|version| encode_ask(version, &ask));
+    let (plain, compressed) = (codec::encode(7, &ask), encode_ask(7, &ask));
     assert!(plain.len() > 4 << 20 && compressed.len() < 1 << 20, "{} and {}", plain.len(), compressed.len());
-    assert!(encode_ask(6, &decode_ask(&compressed).unwrap().1) == plain);
+    assert!(codec::encode(7, &decode_ask(&compressed).unwrap().1) == plain);
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -70,20 +63,20 @@ fn hex(bytes: &[u8]) -> String {
 
 #[track_caller]
 fn check_ask(ask: &Ask, expected: &str) {
-    assert_eq!(hex(&encode_ask(3, ask)), format!("03{}", expected.replace(' ', "")));
-    let (version, read) = decode_ask(&encode_ask(4, ask)).unwrap();
-    assert_eq!((version, format!("{read:?}")), (4, format!("{ask:?}")));
+    assert_eq!(hex(&encode_ask(7, ask)), format!("07{}", expected.replace(' ', "")));
+    let (version, read) = decode_ask(&encode_ask(7, ask)).unwrap();
+    assert_eq!((version, format!("{read:?}")), (7, format!("{ask:?}")));
 }
 
 fn check_answer(answer: Answer, expected: &str) {
-    let frames = encode_answer(3, answer);
-    assert_eq!(hex(&frames.concat()), format!("0103{}", expected.replace(' ', "")));
+    let frames = encode_answer(7, answer);
+    assert_eq!(hex(&frames[0]), format!("0107{}", expected.replace(' ', "")));
     assert!(AnswerDecoder::default().add(&frames[0]).unwrap().is_some());
 }
 
-/// The previous release uses these bytes. To change a type, add a message version and leave this test unchanged.
+/// Release 0.3.0 uses these bytes.
 #[test]
-fn requests_and_answers_of_version_three_do_not_change() {
+fn requests_and_answers_do_not_change() {
     let range = TimeRange { start: Timestamp::from_nanos(-1), end: Timestamp::from_nanos(2) };
     let (node, boot) = (NodeId::from_bytes([1; 32]), Boot::from_bytes([2; 16]));
     let segment = SegmentId { window: Window(3), journal: JournalId { node, boot }, part: 4 };
@@ -102,8 +95,7 @@ fn requests_and_answers_of_version_three_do_not_change() {
     let part_hex = "07 7b613d2262227d 0104 010500 09 01 00 08";
     check_ask(&scan(Work::Part(part.clone())), &format!("01 010174 00 {part_hex} {rest}"));
     let pass = scan(Work::Pass(part.clone(), Pass::first().within(7)));
-    assert_eq!(encode_ask(5, &pass), encode_ask(5, &scan(Work::Part(part.clone()))));
-    assert_eq!(hex(&encode_ask(6, &pass)), format!("06 01 010174 05 {part_hex} 07 00 {rest}").replace(' ', ""));
+    check_ask(&pass, &format!("01 010174 05 {part_hex} 07 00 {rest}"));
     let list = Listing::Values("n".into());
     let streams = Work::Streams { range, selectors: vec!["{}".into()], list };
     check_ask(&scan(streams), &format!("01 010174 01 0104 01027b7d 02016e {rest}"));
@@ -115,7 +107,7 @@ fn requests_and_answers_of_version_three_do_not_change() {
     check_answer(Answer::Failed("x".into()), "02 0178");
     check_answer(Answer::Unvouched, "03");
     let brief = Ask::Brief(BriefSurvey::new(&Default::default(), range, &[node]));
-    assert_eq!(hex(&encode_ask(6, &brief)), format!("06040104{}01{node_hex}", "00".repeat(16)));
+    check_ask(&brief, &format!("04 0104 {} 01{node_hex}", "00".repeat(16)));
     let answer = SurveyAnswer { members: [5; 16], rows: Vec::new(), damaged: BTreeMap::new(), register: None };
     let row = MemberRow::joining(node, 6, boot, "z".into(), 1);
     let row_hex = format!("{node_hex} 06 00 017a 01 {node_hex} {boot_hex} 00 01{boot_hex}");
@@ -124,7 +116,7 @@ fn requests_and_answers_of_version_three_do_not_change() {
 }
 
 #[test]
-fn results_of_version_three_do_not_change() {
+fn results_do_not_change() {
     let labels = Labels::new([("a".to_owned(), "b".to_owned())]);
     let entry = Entry {
         stream: 0,
@@ -204,7 +196,7 @@ fn large_volumes_are_split_without_loss() {
     let volumes = |part: Scanned| if let Outcome::Volume(series) = part.outcome { series } else { Vec::new() };
     assert_eq!(parts.into_iter().flat_map(volumes).collect::<Vec<_>>(), sent);
     assert_eq!(encode_and_decode(scanned(Outcome::Volume(Vec::new()))).len(), 1);
-    assert_eq!(encode_and_decode(scanned(Outcome::Patterns(PatternPart::default()))).len(), 1);
+    assert_eq!(encode_and_decode(scanned(Outcome::LevelPatterns(Vec::new()))).len(), 1);
 }
 
 #[test]

@@ -4,14 +4,14 @@
 //! its position, so new ones go last.
 
 use logmesh_analysis::compare::{Comparison, Samples};
-use logmesh_analysis::miner::{LevelPart, PatternPart};
-use logmesh_logql::{Budget, Expr, Part, Partial, Pass, Stage, StreamMatcher, parse, parse_selector};
+use logmesh_analysis::miner::LevelPart;
+use logmesh_logql::{Budget, Expr, Part, Partial, Pass, Retired, StreamMatcher, parse, parse_selector};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::TimeRange;
 use serde::{Deserialize, Serialize};
 
 use super::{CasePiece, CaseScan, ExportQuery, Exported, Piece, UnitScan};
-use crate::compared::{CheckAnswer, CheckQuery, NewsQuery, Slot, SlotQuery, Span, Surveyed, SuspectQuery};
+use crate::compared::{CheckAnswer, CheckQuery, NewsQuery, Surveyed, SuspectQuery};
 use crate::volume::{VolumeQuery, VolumeSeries};
 
 /// The computation that a scan runs on its rows.
@@ -32,26 +32,23 @@ pub(crate) enum Work {
     Volume(VolumeQuery),
     /// Detects patterns in lines.
     Patterns(PatternsQuery),
-    /// Samples two sets of lines. An older release cannot decode this and stays silent, so others scan their copies.
+    /// Samples two sets of lines.
     Compare(Comparison),
     /// Like [`Work::Part`] for a metric query, but the node leaves out groups instead of failing if there are too many.
-    /// Nodes that do not support message version 6 get the part alone.
     Pass(Part, Pass),
-    /// Looks for entries that other nodes have, too. Needs message version 6.
-    Slots(SlotQuery),
-    /// Tells when the node has entries of the streams that match a selector. Needs message version 6.
-    Spans(TimeRange, String),
-    /// Lists batches for an export, or returns a page of their rows. Needs message version 6.
+    Slots(Retired),
+    Spans(Retired),
+    /// Lists batches for an export, or returns a page of their rows.
     Export(Box<ExportQuery>),
-    /// Reads the exposures and outcomes of an experiment. Needs message version 6.
+    /// Reads the exposures and outcomes of an experiment.
     Experiment(Box<UnitScan>),
-    /// Returns the footprints of new entries. Release 393e3fe cannot decode this.
+    /// Returns the footprints of new entries.
     News(Box<NewsQuery>),
-    /// Returns footprints or entries where other scans have footprints, too. Release 393e3fe cannot decode this.
+    /// Returns footprints or entries where other scans have footprints, too.
     Suspects(Box<SuspectQuery>),
-    /// Reads the predictions and outcomes of a model. Release 393e3fe cannot decode this.
+    /// Reads the predictions and outcomes of a model.
     Quality(Box<CaseScan>),
-    /// Compares the entries of segments in the background. Needs message version 7.
+    /// Compares the entries of segments in the background.
     CrossCheck(Box<CheckQuery>),
 }
 
@@ -67,15 +64,9 @@ pub struct PatternsQuery {
 }
 
 impl PatternsQuery {
-    /// Asks for the level of each pattern. The request is a comment in the query. An older release ignores it, and answers
-    /// with [`Outcome::Patterns`].
+    /// Asks for the level of each pattern. The request is a comment in the query.
     pub(crate) fn with_levels(self) -> Self {
         Self { query: format!("{WITH_LEVELS}{}", self.query), ..self }
-    }
-
-    /// Tells whether the coordinator can decode [`Outcome::LevelPatterns`].
-    pub(crate) fn wants_levels(&self) -> bool {
-        self.query.starts_with(WITH_LEVELS)
     }
 }
 
@@ -109,7 +100,7 @@ impl Work {
             Self::Pass(part, pass) => Self::Pass(part.uncached(), pass),
             Self::Streams { .. } | Self::Volume(_) | Self::Patterns(_) | Self::Compare(_) => self,
             Self::Export(_) | Self::Experiment(_) | Self::Quality(_) => self,
-            Self::Slots(_) | Self::Spans(..) | Self::News(_) | Self::Suspects(_) | Self::CrossCheck(_) => self,
+            Self::Slots(_) | Self::Spans(_) | Self::News(_) | Self::Suspects(_) | Self::CrossCheck(_) => self,
         }
     }
 
@@ -117,11 +108,11 @@ impl Work {
     pub(crate) fn range(&self) -> TimeRange {
         match self {
             Self::Part(part) | Self::Pass(part, _) => part.range(),
-            Self::Streams { range, .. } | Self::Spans(range, _) => *range,
+            Self::Streams { range, .. } => *range,
             Self::Volume(query) => query.range,
             Self::Patterns(query) => query.range,
             Self::Compare(comparison) => comparison.range(),
-            Self::Slots(query) => query.part.range(),
+            Self::Slots(never) | Self::Spans(never) => match *never {},
             Self::Export(query) => query.part.range(),
             Self::Experiment(scan) => scan.range,
             Self::Quality(scan) => scan.range,
@@ -139,7 +130,7 @@ impl Work {
             Self::Quality(scan) => Self::Quality(Box::new(CaseScan { budget, ..*scan })),
             Self::Part(_) | Self::Export(_) => self,
             Self::Streams { .. } | Self::Volume(_) | Self::Patterns(_) | Self::Compare(_) => self,
-            Self::Slots(_) | Self::Spans(..) | Self::News(_) | Self::Suspects(_) | Self::CrossCheck(_) => self,
+            Self::Slots(_) | Self::Spans(_) | Self::News(_) | Self::Suspects(_) | Self::CrossCheck(_) => self,
         }
     }
 
@@ -150,7 +141,7 @@ impl Work {
             Self::Pass(..) | Self::Volume(_) | Self::Patterns(_) | Self::Compare(_) => EqualEntries::Added,
             Self::Part(_) | Self::Streams { .. } | Self::Export(_) => EqualEntries::Merged,
             Self::Experiment(_) | Self::Quality(_) => EqualEntries::Merged,
-            Self::Slots(_) | Self::Spans(..) | Self::News(_) | Self::Suspects(_) => EqualEntries::Sought,
+            Self::Slots(_) | Self::Spans(_) | Self::News(_) | Self::Suspects(_) => EqualEntries::Sought,
             Self::CrossCheck(_) => EqualEntries::Sought,
         }
     }
@@ -163,7 +154,7 @@ impl Work {
             Expr::Metric(_) => None,
         };
         let selectors = match self {
-            Self::Slots(_) | Self::Spans(..) | Self::News(_) | Self::Suspects(_) | Self::CrossCheck(_) => return None,
+            Self::Slots(_) | Self::Spans(_) | Self::News(_) | Self::Suspects(_) | Self::CrossCheck(_) => return None,
             _ if is_idle => None,
             Self::Part(part) | Self::Pass(part, _) => Some(part.selectors().to_vec()),
             Self::Export(query) => Some(query.part.selectors().to_vec()),
@@ -178,23 +169,6 @@ impl Work {
         };
         Some(selectors.unwrap_or_default())
     }
-
-    /// Returns whether the query has words or `fields`, for which older releases find fewer lines.
-    pub(crate) fn has_additions(&self) -> bool {
-        let in_text =
-            |text: &str| matches!(parse(text), Ok(Expr::Log(log)) if log.stages.iter().any(Stage::is_addition));
-        match self {
-            Self::Part(part) | Self::Pass(part, _) => part.has_additions(),
-            Self::Export(query) => query.part.has_additions(),
-            Self::Experiment(scan) => scan.sources.iter().any(|source| source.part().has_additions()),
-            Self::Quality(scan) => scan.sources.iter().any(|source| source.part().has_additions()),
-            Self::Patterns(query) => in_text(&query.query),
-            Self::Compare(comparison) => comparison.sets.iter().any(|set| in_text(&set.query)),
-            Self::Streams { .. } | Self::Volume(_) => false,
-            // These only prepare another scan.
-            Self::Slots(_) | Self::Spans(..) | Self::News(_) | Self::Suspects(_) | Self::CrossCheck(_) => false,
-        }
-    }
 }
 
 /// The result of a scan.
@@ -208,16 +182,13 @@ pub(crate) enum Outcome {
     Texts(Vec<String>),
     /// The result of [`Work::Volume`].
     Volume(Vec<VolumeSeries>),
-    /// The result of [`Work::Patterns`].
-    Patterns(PatternPart),
+    Patterns(Retired),
     /// The result of [`Work::Compare`].
     Samples(Samples),
-    /// The result of [`Work::Patterns`] if [`PatternsQuery::wants_levels`].
+    /// The result of [`Work::Patterns`].
     LevelPatterns(Vec<LevelPart>),
-    /// The counts or hashes of [`Work::Slots`].
-    Slots(Vec<Slot>),
-    /// The result of [`Work::Spans`].
-    Spans(Vec<Span>),
+    Slots(Retired),
+    Spans(Retired),
     /// The result of [`Work::Export`].
     Export(Exported),
     /// The result of [`Work::Experiment`].
@@ -238,16 +209,14 @@ impl Outcome {
             Self::Streams(list) => list.iter().map(labels_bytes).sum(),
             Self::Texts(list) => list.iter().map(|text| text_bytes(text)).sum(),
             Self::Volume(list) => list.iter().map(VolumeSeries::size_bytes).sum(),
-            Self::Patterns(part) => part.size_bytes(),
             Self::Samples(samples) => samples.size_bytes(),
             Self::LevelPatterns(list) => list.iter().map(LevelPart::size_bytes).sum(),
-            Self::Slots(list) => list.iter().map(Slot::size_bytes).sum(),
-            Self::Spans(list) => size_of_val(&list[..]),
             Self::Export(exported) => exported.size_bytes(),
             Self::Experiment(list) => list.iter().map(Piece::size_bytes).sum(),
             Self::Quality(list) => list.iter().map(CasePiece::size_bytes).sum(),
             Self::CrossCheck(answer) => answer.size_bytes(),
             Self::Surveyed(surveyed) => surveyed.size_bytes(),
+            Self::Patterns(never) | Self::Slots(never) | Self::Spans(never) => match *never {},
         }
     }
 
@@ -258,12 +227,9 @@ impl Outcome {
             Self::Streams(list) => cut(list, labels_bytes, Self::Streams),
             Self::Texts(list) => cut(list, |text| text_bytes(text), Self::Texts),
             Self::Volume(list) => cut(list, VolumeSeries::size_bytes, Self::Volume),
-            Self::Patterns(part) => part.split(PART_BYTES).into_iter().map(Self::Patterns).collect(),
             Self::Samples(_) | Self::Export(_) | Self::Surveyed(_) | Self::CrossCheck(_) => vec![self],
-            Self::Slots(list) => cut(list, Slot::size_bytes, Self::Slots),
             Self::Experiment(list) => cut(list, Piece::size_bytes, Self::Experiment),
             Self::Quality(list) => cut(list, CasePiece::size_bytes, Self::Quality),
-            Self::Spans(list) => cut(list, size_of_val, Self::Spans),
             Self::LevelPatterns(list) => cut(list, LevelPart::size_bytes, Self::LevelPatterns),
         }
     }

@@ -173,6 +173,6 @@ mod tests {
             let rendered = AlertTemplate::parse("test", text).unwrap().render(&data);
             assert_eq!(rendered.unwrap_or_else(|failure| failure.message), expected, "{text}");
         }
-        assert!(crate::Template::parse("line", "{{ humanize 1 }}").is_err(), "older nodes could not read such a query");
+        assert!(crate::Template::parse("line", "{{ humanize 1 }}").is_err(), "only alerts have this function");
     }
 }

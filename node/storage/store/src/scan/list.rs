@@ -87,18 +87,6 @@ pub(super) fn beyond_indexes(
     rest
 }
 
-/// Returns the requested streams of a segment, with the times of their records.
-pub(crate) fn spans(
-    view: &View<'_>,
-    request: StreamRequest<'_>,
-    segment: &SegmentId,
-) -> Result<impl Iterator<Item = (Arc<Labels>, (Timestamp, Timestamp))> + use<>, ReadError> {
-    let mut listing = Listing::new(request);
-    listing.add_segment(view, segment, &view.contents(segment, &request.range)?);
-    let span = |Times { first, last }| (Timestamp::from_nanos(first), Timestamp::from_nanos(last));
-    Ok(listing.streams.into_iter().map(move |(labels, times)| (labels, span(times))))
-}
-
 /// Returns the batches of each segment, or `None` if any is known to be damaged or cannot be listed. A scan of `range` follows.
 pub(crate) fn batches(view: &View<'_>, segments: &[SegmentId], range: &TimeRange) -> Option<Vec<SeqSet>> {
     let (never, mut all) = (TimeRange { start: Timestamp::MIN, end: Timestamp::MIN }, Vec::new());
@@ -122,7 +110,8 @@ pub(crate) fn batches(view: &View<'_>, segments: &[SegmentId], range: &TimeRange
     in_order(Pace::of_indexes(view), segments, &find, &mut add).is_continue().then_some(all)
 }
 
-/// Like [`spans`], for some batches and the others of their extents. Returns `None` if any of them cannot be read.
+/// Returns the requested streams of some batches and of the others of their extents, with the times of their records. Returns
+/// `None` if any of them cannot be read.
 pub(crate) fn spans_of_batches(
     view: &View<'_>,
     request: StreamRequest<'_>,

@@ -118,7 +118,8 @@ fn required_labels_find_their_streams_in_the_tail_and_in_extents() {
                 ScanRequest { matches: &|labels| *labels == wanted, ..ScanRequest::new("default", ALWAYS, &segments) };
             let found = |request: &ScanRequest<'_>| Vec::from_iter(world.scan(request).0.iter().flat_map(texts));
             assert_eq!((found(&ScanRequest { required, ..all.clone() }), 9), (found(&all), found(&all).len()));
-            let spans = world.store.spans(StreamRequest { tenant: "default", range: ALWAYS, required }, &segment(0));
+            let request = StreamRequest { tenant: "default", range: ALWAYS, required };
+            let spans = world.store.spans_of_batches(request, (&segment(0), &SeqSet::from_range(0..1)));
             let spans = Vec::from_iter(spans.unwrap());
             let expected = (Arc::new(wanted.clone()), (Timestamp::from_nanos(at(0)), Timestamp::from_nanos(at(4))));
             assert!(spans.contains(&expected) && (is_sealed || spans.len() < 6), "{spans:?}");

@@ -75,9 +75,6 @@ impl Display for Stage {
             Stage::Unpack => f.write_str("| unpack"),
             Stage::Decolorize => f.write_str("| decolorize"),
             Stage::LabelFilter(filter) => write!(f, "| {filter}"),
-            // Older nodes refuse a stage in capitals, instead of giving another result.
-            Stage::LineFormat(template) if self.has_newer_times() => write!(f, "| LINE_FORMAT {}", Quoted(template)),
-            Stage::LabelFormat(formats) if self.has_newer_times() => write_parameters(f, "| LABEL_FORMAT", formats),
             Stage::LineFormat(template) => write!(f, "| line_format {}", Quoted(template)),
             Stage::LabelFormat(formats) => write_parameters(f, "| label_format", formats),
             Stage::Drop(picks) => write_parameters(f, "| drop", picks),
@@ -174,8 +171,7 @@ impl Display for LabelFilter {
     }
 }
 
-/// Writes an operand of `and` or `or`. Mixed operators get parentheses, because nodes of the previous release give both
-/// operators the same precedence.
+/// Writes an operand of `and` or `or`. Mixed operators get parentheses, so that readers need not know their precedence.
 fn write_operand(f: &mut Formatter<'_>, operand: &LabelFilter, parentheses: bool) -> Result {
     if parentheses { write!(f, "({operand})") } else { operand.fmt(f) }
 }

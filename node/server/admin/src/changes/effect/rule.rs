@@ -13,7 +13,6 @@ use logmesh_ingest::Limits;
 use logmesh_intake::rules::{Action, Content, Definition, Filter, Rule};
 use logmesh_logql::{Stream, StreamEntry};
 use logmesh_protocol::record::put_metadata;
-use logmesh_query::live_older_readers;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -48,11 +47,10 @@ pub(super) async fn harm(
         let one_in = human_count(one_in.into());
         format!("The rule keeps 1 in {one_in} of them, and whole traces. They get the metadata logmesh_sample_rate.")
     });
-    let older = about_older(services, &definition).filter(|_| definition.filters_or_samples());
     let rule = compile(services, name, definition).await?;
     let readers = readers_of(services, rule.definition.clone()).await?;
     let survey = Survey { outcome, depth, ..survey(services, rule, readers.clone()) };
-    let notes = kept.into_iter().chain([note.to_owned()]).chain(older).collect();
+    let notes = kept.into_iter().chain([note.to_owned()]).collect();
     Ok(Harm { notes, readers, ..Harm::new(note, Some(survey)) })
 }
 
@@ -120,18 +118,6 @@ fn flags(Definition { selector, words, filter, regex, preset, .. }: &Definition)
     let fields = [("selector", selector), ("words", words), ("filter", filter), ("regex", regex), ("preset", &preset)];
     let flag = |(name, value): &(&str, &Option<String>)| Some(format!("--{name} {}", shell_word(value.as_ref()?)));
     Vec::from_iter(fields.iter().filter_map(flag)).join(" ")
-}
-
-/// Returns a sentence if a running member knows neither filters nor samples, or not the reading of a rule.
-fn about_older(services: &Services, rule: &Definition) -> Option<String> {
-    let seen = services.seen.borrow().clone();
-    let older = if rule.reading.is_some() { live_older_readers(&seen) } else { services.members_without_filters() };
-    let older = Vec::from_iter(older.into_iter().map(|node| seen.called(node)));
-    let first = older.first()?;
-    let others = if older.len() > 1 { format!(" and {} more", older.len() - 1) } else { String::new() };
-    Some(format!(
-        "Nodes of an older release ignore this rule, and keep all records that they receive: {first}{others}."
-    ))
 }
 
 fn criterion(rule: Arc<Rule>, limits: Limits, readers: SharedReaders) -> Criterion {
