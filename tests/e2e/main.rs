@@ -94,6 +94,7 @@ mod query {
     pub(crate) mod selectors;
     pub(crate) mod slow_host;
     pub(crate) mod tail;
+    pub(crate) mod upgrade;
     pub(crate) mod words;
 }
 

@@ -11,6 +11,7 @@ use logmesh_gossip::Duplicate;
 use logmesh_net::{Frame, Frames, IncomingRequest};
 use logmesh_protocol::envelope::{Envelope, EnvelopeError};
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::level::Level;
 use logmesh_protocol::member::MEMBERS_MAX;
 use logmesh_protocol::message;
 use logmesh_protocol::replica::{Input, Peer};
@@ -232,7 +233,7 @@ impl Requests {
                     Ok((_, Ask::Follow(follow))) => local.serve_tail(&follow, request.reply).await,
                     // Every release marks its answer incomplete if a node does not answer.
                     Ok(_) if *app.queries.coordinator.holds_records.borrow() => {}
-                    Ok((version, ask)) => answer((version, ask), request, (&answers, &local)).await,
+                    Ok(asked) => answer(asked, request, (&answers, &local)).await,
                     Err(malformed) => debug!(from = %request.from, error = %malformed, "request dropped"),
                 }
             });
@@ -241,7 +242,7 @@ impl Requests {
     }
 }
 
-async fn answer((version, ask): (u8, Ask), request: IncomingRequest, (answers, local): (&Semaphore, &Local)) {
+async fn answer((level, ask): (Level, Ask), request: IncomingRequest, (answers, local): (&Semaphore, &Local)) {
     // Scans can take long. Progress messages tell the coordinator that this node is still working.
     let (lasts, has_scanned) = (ask.is_scan(), AtomicBool::new(false));
     let mut gauge = lasts.then(Gauge::start);
@@ -251,15 +252,15 @@ async fn answer((version, ask): (u8, Ask), request: IncomingRequest, (answers, l
             if lasts && !local.may_scan_for(request.from).await { Answer::Unvouched } else { local.answer(ask).await };
         has_scanned.store(true, Ordering::Relaxed);
         if answer.is_short() {
-            return Some(encode_answer(version, answer));
+            return Some(encode_answer(level, answer));
         }
-        tokio::task::spawn_blocking(move || encode_answer(version, answer)).await.ok()
+        tokio::task::spawn_blocking(move || encode_answer(level, answer)).await.ok()
     };
     let going_on = async {
         loop {
             sleep(Gauge::EVERY).await;
             let gauge = gauge.as_mut().filter(|_| !has_scanned.load(Ordering::Relaxed));
-            if lasts && request.reply.send(gauge.map_or_else(progress, |gauge| gauge.frame(version))).await.is_err() {
+            if lasts && request.reply.send(gauge.map_or_else(progress, |gauge| gauge.frame(level))).await.is_err() {
                 return;
             }
         }

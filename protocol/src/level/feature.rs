@@ -7,12 +7,15 @@ use thiserror::Error;
 pub enum Feature {
     /// The options of a query are fields of its requests.
     TypedOptions,
+    /// All nodes match selectors against the labels that have become metadata.
+    MovedLabels,
 }
 
 impl Feature {
     fn name(self) -> &'static str {
         match self {
             Self::TypedOptions => "this option of queries",
+            Self::MovedLabels => "the complete search for labels that a limit has turned into metadata",
         }
     }
 }

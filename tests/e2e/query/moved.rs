@@ -76,7 +76,7 @@ fn a_tail_matches_moved_labels_but_the_selector_of_a_token_does_not() {
 }
 
 /// Pushes three lines whose `team` is beyond the default limit of labels, and enough other streams for an index.
-fn push(client: &Client, time: u64) {
+pub(super) fn push(client: &Client, time: u64) {
     let with = |team| Value::from_iter((0..15).map(|at| (format!("l{at}"), "v")).chain([("team".to_owned(), team)]));
     let mut streams = vec![
         (with("a"), "a1", json!({})),
@@ -109,7 +109,7 @@ fn check(client: &Client, (selector, lines): &(&str, &str)) {
     assert_eq!(values.contains("\"v\""), has_moved, "{selector}: {values}");
 }
 
-fn ask(client: &Client, path: &str, query: &str) -> Value {
+pub(super) fn ask(client: &Client, path: &str, query: &str) -> Value {
     let parameters = [("query", query), ("match[]", query), ("since", "1d")];
     let reply = client.get_with(&format!("/loki/api/v1/{path}"), &parameters).expect("the node answers");
     assert_eq!((reply.status, reply.is_complete()), (200, true), "{path} {query}");

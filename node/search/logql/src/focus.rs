@@ -6,8 +6,9 @@
 //! scan alone gives the result, even if the records have changed since the others.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use serde::{Deserialize, Serialize};
 
 use crate::distribution::{rank, value_of};
 
@@ -19,6 +20,15 @@ pub struct Focus {
     /// The samples in an interval keep this many further bits.
     gain: u8,
     used: Mutex<Used>,
+}
+
+/// A focus as the nodes get it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rounding {
+    /// The further bits that the samples in an interval keep.
+    pub gain: u8,
+    /// The first rank of each interval, and the number of high bits that its ranks share.
+    pub intervals: Vec<(i64, u8)>,
 }
 
 /// The next step after an evaluation with a focus.
@@ -72,18 +82,6 @@ impl Focus {
     pub fn coarser(&self) -> Option<Self> {
         (!self.intervals.is_empty() && self.gain / 2 >= GAIN_MIN)
             .then(|| Self::new(self.intervals.clone(), self.gain / 2))
-    }
-
-    /// Returns the focus in the first line of a text, and the rest of the text.
-    pub(crate) fn take(text: &str) -> Option<(Self, &str)> {
-        let (line, rest) = text.strip_prefix(COMMENT)?.split_once('\n')?;
-        let mut words = line.split(' ');
-        let gain = words.next()?.parse().ok()?;
-        let interval = |word: &str| {
-            let (first, high_bits) = word.split_once('/')?;
-            Some(Interval::around(first.parse().ok()?, high_bits.parse().ok()?))
-        };
-        Some((Self::new(words.map(interval).collect::<Option<_>>()?, gain), rest))
     }
 
     #[inline]
@@ -143,12 +141,15 @@ impl Interval {
     }
 }
 
-impl fmt::Display for Focus {
-    /// Writes the comment with which a query carries its focus to other nodes.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{COMMENT}{}", self.gain)?;
-        self.intervals.iter().try_for_each(|Interval { first, high_bits }| write!(f, " {first}/{high_bits}"))?;
-        writeln!(f)
+impl From<&Focus> for Rounding {
+    fn from(focus: &Focus) -> Self {
+        Self { gain: focus.gain, intervals: focus.intervals.iter().map(|it| (it.first, it.high_bits)).collect() }
+    }
+}
+
+impl From<Rounding> for Focus {
+    fn from(Rounding { gain, intervals }: Rounding) -> Self {
+        Self::new(intervals.into_iter().map(|(first, high_bits)| Interval::around(first, high_bits)).collect(), gain)
     }
 }
 
@@ -158,7 +159,6 @@ impl PartialEq for Focus {
     }
 }
 
-const COMMENT: &str = "# logmesh: focus ";
 const BITS: u8 = 64;
 /// The bits that every sample keeps. They distinguish 4,096 values between two powers of two.
 const KEPT_BITS: u8 = 24;
@@ -188,7 +188,7 @@ mod tests {
             for scan in 0.. {
                 let mut samples = if scan < change { old.clone() } else { new.clone() };
                 samples.sort_by_key(|sample| rank(*sample));
-                let (sent, _) = Focus::take(&focus.to_string()).unwrap();
+                let sent = Focus::from(Rounding::from(&focus));
                 let rounded = Vec::from_iter(samples.iter().map(|sample| sent.round(*sample)));
                 assert!(rounded.is_sorted_by_key(|sample| rank(*sample)) && scan < 16);
                 let wanted = [0, 6, 7, 11];

@@ -52,7 +52,7 @@ pub use error::{EvalError, ParseError, PlanError, TimeError, abridged};
 pub use exact::{CompactSum, ExactSum, Moments};
 pub use field_paths::json_field_paths;
 pub use fingerprint::Fingerprint;
-pub use focus::{Focus, Focused};
+pub use focus::{Focus, Focused, Rounding};
 pub use groups::{GroupsPart, Pass, limit_threads};
 pub use lexer::{skip_blank, token_len};
 pub use parser::{
@@ -67,7 +67,7 @@ pub use pipeline::{
 };
 pub use plan::{
     CELLS_MAX, CUTS_MAX, Cuts, Direction, ENTRIES_BYTES_MAX, INNER_SERIES_MAX, PANES_MAX, POINTS_MAX, Part, PartScan,
-    Piece, Plan, QueryParams, VALUES_MAX, dynamic_step, plan,
+    PartText, Piece, Plan, QueryParams, VALUES_MAX, dynamic_step, plan,
 };
 pub use predicate::Predicate;
 pub use repeated::{Repeated, Source};

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::ast::{Expr, LogExpr, RangeOp, Stage};
 use crate::budget::Budget;
 use crate::error::PlanError;
-use crate::focus::Focus;
+use crate::focus::{Focus, Rounding};
 use crate::groups::Pass;
 use crate::parser::parse;
 use crate::runner::{Allowance, Runner};
@@ -139,7 +139,7 @@ impl Plan {
 
 /// The part of a query that each node runs on its own data. It is the same on all nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(try_from = "PartWire", into = "PartWire")]
+#[serde(try_from = "PartText", into = "PartText")]
 pub struct Part {
     text: String,
     params: QueryParams,
@@ -150,11 +150,13 @@ pub struct Part {
     cuts: Option<Arc<Cuts>>,
 }
 
-/// The encoding of a part between nodes.
+/// The encoding of a part between nodes. It has no [`Rounding`].
 #[derive(Serialize, Deserialize)]
-struct PartWire {
-    text: String,
-    params: QueryParams,
+pub struct PartText {
+    /// The query.
+    pub text: String,
+    /// Its parameters.
+    pub params: QueryParams,
 }
 
 #[derive(Clone, Debug)]
@@ -270,11 +272,17 @@ impl Part {
         &self.params
     }
 
-    fn focused(mut self, focus: &Arc<Focus>) -> Self {
+    /// Returns how all nodes must round the samples of quantiles, if the plan is [focused](Plan::focused).
+    pub fn rounding(&self) -> Option<Rounding> {
+        self.leaves().iter().find_map(|leaf| leaf.focus.as_deref()).map(Rounding::from)
+    }
+
+    /// Makes the part round the samples of quantiles.
+    pub fn focused(mut self, focus: &Arc<Focus>) -> Self {
         let Work::Metric { leaves, .. } = &mut self.work else { return self };
         let quantiles = leaves.iter_mut().filter(|leaf| leaf.aggregation.op == RangeOp::QuantileOverTime);
         quantiles.for_each(|leaf| leaf.focus = Some(focus.clone()));
-        Self { text: format!("{}{focus}{}", cuts::UNCACHED, self.text), ..self }
+        self
     }
 
     pub(crate) fn matchers(&self) -> &[StreamMatcher] {
@@ -301,21 +309,17 @@ impl Work {
     }
 }
 
-impl From<Part> for PartWire {
+impl From<Part> for PartText {
     fn from(part: Part) -> Self {
         Self { text: part.text, params: part.params }
     }
 }
 
-impl TryFrom<PartWire> for Part {
+impl TryFrom<PartText> for Part {
     type Error = PlanError;
 
-    fn try_from(wire: PartWire) -> Result<Self, PlanError> {
-        if let Some((focus, text)) = wire.text.strip_prefix(cuts::UNCACHED).and_then(Focus::take) {
-            return Ok(Part::new(&parse(text)?, &wire.params)?.0.focused(&Arc::new(focus)));
-        }
-        let (part, _) = Part::new(&parse(&wire.text)?, &wire.params)?;
-        Ok(if wire.text.starts_with(cuts::UNCACHED) { part.uncached() } else { part })
+    fn try_from(wire: PartText) -> Result<Self, PlanError> {
+        Ok(Part::new(&parse(&wire.text)?, &wire.params)?.0)
     }
 }
 

@@ -97,6 +97,7 @@ impl Cache {
     fn key(&self, context: &Context<'_>, part: &Part) -> Option<Key> {
         let (Scope { tenants, selector, .. }, range) = (context.scope, part.range());
         let is_wanted = self.bytes_max > 0
+            && context.scope.uses_cache
             && range.nanos() >= RANGE_NANOS_MIN
             && TIMES.contains(&range.start.as_nanos())
             && TIMES.contains(&range.end.as_nanos())

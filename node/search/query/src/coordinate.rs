@@ -179,9 +179,9 @@ impl Coordinator {
             return Ok(vec![self.scan_here(ask, watch).await?]);
         }
         let silent = |_| Failure::Silent(format!("sent nothing for {silent_after:?}"));
-        let version = self.seen.borrow().version_with(node);
-        let version = version.ok_or_else(|| Failure::Silent("no common message version".to_owned()))?;
-        let request = timeout(silent_after, self.net.request(node, encode_ask(version, &ask)));
+        let level = self.seen.borrow().level_with(node);
+        let level = level.ok_or_else(|| Failure::Silent("no common level".to_owned()))?;
+        let request = timeout(silent_after, self.net.request(node, encode_ask(level, &ask)));
         let mut response = request.await.map_err(silent)??;
         let (mut decoder, mut answers) = (AnswerDecoder::default(), Vec::new());
         while let Some(frame) = timeout(silent_after, response.next()).await.map_err(silent)?? {

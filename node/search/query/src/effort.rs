@@ -7,6 +7,7 @@ use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use logmesh_protocol::level::Level;
 use logmesh_protocol::query::Effort;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -46,12 +47,12 @@ impl Gauge {
         Self { worked, at: Instant::now() }
     }
 
-    /// Returns the frame that tells a coordinator with this message version that a scan still runs.
-    pub fn frame(&mut self, version: u8) -> Bytes {
+    /// Returns the frame that tells a coordinator that a scan still runs.
+    pub fn frame(&mut self, level: Level) -> Bytes {
         let Effort { worked, passed } = self.read();
         let told = Told { worked_micros: worked.as_micros() as u64, passed_micros: passed.as_micros() as u64 };
         let report = Answer::Report(serde_json::to_string(&told).expect("two numbers are valid JSON"));
-        encode_answer(version, report).pop().expect("each answer has a frame")
+        encode_answer(level, report).pop().expect("each answer has a frame")
     }
 
     /// Returns the effort since the last reading. It is empty if the kernel does not tell the CPU time.

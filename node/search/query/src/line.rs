@@ -48,7 +48,12 @@ impl QueryService {
     /// one of them.
     pub async fn find_line(&self, scope: &Scope, address: &str) -> Result<(Option<Line>, Completeness), QueryError> {
         let time = time_of_address(address)?;
-        let work = Work::Streams { range: instant(time), selectors: Vec::new(), list: Listing::Streams };
+        let work = Work::Streams {
+            range: instant(time),
+            selectors: Vec::new(),
+            list: Listing::Streams,
+            bytes_max: usize::MAX,
+        };
         let listed = self.scan(scope, work).await?;
         // The next scan needs the permit.
         drop(listed.admitted);

@@ -18,8 +18,6 @@ pub(super) struct Listed<'a> {
     streams: BTreeSet<Labels>,
     texts: BTreeSet<String>,
     space: Space,
-    /// Whether the coordinator marks a cut list as incomplete.
-    may_be_cut: bool,
 }
 
 /// The streams of a listing.
@@ -38,20 +36,11 @@ struct Space {
     is_cut: bool,
 }
 
-/// Returns selectors that let each node cut its list at `bytes_max`. The request is a comment. An older release ignores it,
-/// and fails if its list is too long.
-pub(super) fn allowing_cut(mut selectors: Vec<String>, bytes_max: usize) -> Vec<String> {
-    let last = selectors.pop().unwrap_or_else(|| "{}".to_owned());
-    let asking = format!("{CUT_AT}{bytes_max}\n{last}");
-    selectors.push(if asking.len() <= logmesh_logql::QUERY_BYTES_MAX { asking } else { last });
-    selectors
-}
-
 impl<'a> Listed<'a> {
-    pub(super) fn new(list: &'a Listing, selectors: &[String]) -> Self {
-        let asked = selectors.last().and_then(|text| text.strip_prefix(CUT_AT)?.lines().next()?.parse().ok());
-        let space = Space { bytes: 0, bytes_max: asked.unwrap_or(BYTES_MAX).min(BYTES_MAX), is_cut: false };
-        Self { list, streams: BTreeSet::new(), texts: BTreeSet::new(), space, may_be_cut: asked.is_some() }
+    /// Returns an empty list that is cut at `bytes_max`.
+    pub(super) fn new(list: &'a Listing, bytes_max: usize) -> Self {
+        let space = Space { bytes: 0, bytes_max: bytes_max.min(BYTES_MAX), is_cut: false };
+        Self { list, streams: BTreeSet::new(), texts: BTreeSet::new(), space }
     }
 
     /// Returns whether a stream would add nothing.
@@ -96,15 +85,12 @@ impl<'a> Listed<'a> {
     }
 
     /// Returns the list, and whether it lacks items.
-    pub(super) fn finish(self) -> Result<(Outcome, bool), String> {
-        if self.space.is_cut && !self.may_be_cut {
-            return Err(format!("the list has more than {BYTES_MAX} bytes; narrow the selector or the time range"));
-        }
+    pub(super) fn finish(self) -> (Outcome, bool) {
         let outcome = match self.list {
             Listing::Streams => Outcome::Streams(self.streams.into_iter().collect()),
             Listing::Names | Listing::Values(_) => Outcome::Texts(self.texts.into_iter().collect()),
         };
-        Ok((outcome, self.space.is_cut))
+        (outcome, self.space.is_cut)
     }
 }
 
@@ -148,8 +134,6 @@ impl Space {
 /// The warning of an answer with a cut list.
 pub(super) const CUT: &str =
     "the list is cut, because it is too long for query.memory_max; narrow the selector or the time range";
-/// The start of a selector that allows a cut. Other nodes recognise this text, so it must not change.
-const CUT_AT: &str = "# logmesh: cut at ";
 /// Maximum memory of one node's list.
 const BYTES_MAX: usize = 128 << 20;
 
@@ -175,17 +159,14 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_cut_only_for_a_coordinator_that_says_so() {
+    fn a_list_that_is_cut_keeps_its_first_items() {
         let list = Listing::Values("id".to_owned());
-        let found = |selectors: &[String], ids: &str| {
-            let mut found = Listed::new(&list, selectors);
-            found.space.bytes_max = 2 * text_bytes("a");
+        let found = |ids: &str| {
+            let mut found = Listed::new(&list, 2 * text_bytes("a"));
             ids.chars().for_each(|id| found.add(&Labels::new([("id".to_owned(), id.to_string())])));
             found.finish()
         };
-        assert!(matches!(found(&[], "abab"), Ok((_, false))));
-        assert!(found(&[], "abc").is_err());
-        let cut = found(&allowing_cut(Vec::new(), 1), "dcaeb");
-        assert!(matches!(cut, Ok((Outcome::Texts(texts), true)) if texts == ["a", "b"]));
+        assert!(matches!(found("abab"), (_, false)));
+        assert!(matches!(found("dcaeb"), (Outcome::Texts(texts), true) if texts == ["a", "b"]));
     }
 }

@@ -260,7 +260,7 @@ impl Local {
         let Ok(permit) = self.stored.scans.clone().acquire_owned().await else {
             return Answer::Unvouched;
         };
-        let Scan { tenants, work, own, assigned } = scan;
+        let Scan { tenants, work, own, assigned, uses_cache } = scan;
         let (range, order) = (work.range(), ScanOrder { own, assigned });
         let has_archive = self.archive.is_some();
         let start = self.mesh.ask(move |replica, _| {
@@ -271,7 +271,8 @@ impl Local {
             Some((scan, has_archive && replica.may_scan_archive()))
         });
         let Some((scan, is_reader)) = start.await.flatten() else { return Answer::Unvouched };
-        let (store, scope, cancelled) = (self.store.clone(), Scope::new(tenants, selector), Interrupt::default());
+        let scope = Scope { uses_cache, ..Scope::new(tenants, selector) };
+        let (store, cancelled) = (self.store.clone(), Interrupt::default());
         match self.run(Job { store, scope, work, selection: scan.selection(), cancelled, permit }, postponed).await {
             Ok(scanned) => {
                 let note = scan.coverage().map(|coverage| ArchiveNote::Read { coverage, is_reader });

@@ -17,7 +17,6 @@ use super::error::QueryError;
 use super::evaluate::streams_of;
 use super::fields::FieldTable;
 use super::fitting::{fitting, note_sample};
-use super::listing::allowing_cut;
 use super::repeated::{count_of, search_and_scan};
 use super::service::{Evaluated, QueryService};
 use super::tenants::Scope;
@@ -81,7 +80,7 @@ impl QueryService {
         let merge = move |outcomes: Vec<Outcome>| Ok(merge_patterns(outcomes.into_iter().flat_map(parts_of).collect()));
         let mut doubts = self.discarded(scope, Lines::of_text(&query.query, query.range)).await?;
         combine(&mut doubts, self.double_weight(scope, count_of(&query.query, query.range)).await);
-        Ok(self.scan_and_merge(scope, Work::Patterns(query.with_levels()), merge).await?.doubting(doubts))
+        Ok(self.scan_and_merge(scope, Work::Patterns(query), merge).await?.doubting(doubts))
     }
 
     /// Returns the fields of the lines that a log query returns. Examines fewer lines if they are too large.
@@ -149,9 +148,8 @@ impl QueryService {
             regexes.parse_selector(selector).map_err(QueryError::invalid)?;
         }
         // The lists of peers count twice while they arrive, so all lists then take three quarters of the memory for queries.
-        let selectors =
-            allowing_cut(selectors, self.coordinator.admission.budget().bytes_max() / 2 * 3 / self.live_nodes());
-        self.scan_counted(scope, Work::Streams { range, selectors, list }).await
+        let bytes_max = self.coordinator.admission.budget().bytes_max() / 2 * 3 / self.live_nodes();
+        self.scan_counted(scope, Work::Streams { range, selectors, list, bytes_max }).await
     }
 
     /// Unites the lists of all nodes, and reserves the memory for the answer.

@@ -76,7 +76,7 @@ impl QueryService {
     fn pass(&self, part: &Part, pass: Pass) -> Work {
         let (bytes, nodes) = (self.coordinator.admission.budget().bytes_max(), self.live_nodes());
         let answer_bytes_max = if nodes == 1 { 2 * bytes } else { (bytes / nodes).min(SENT_BYTES_MAX) };
-        Work::Pass(part.clone(), pass.within(answer_bytes_max as u64))
+        Work::Pass(part.clone(), pass.within(answer_bytes_max as u64), part.rounding())
     }
 }
 

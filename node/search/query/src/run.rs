@@ -36,7 +36,7 @@ use super::mask::{Masks, visible};
 use super::tenants::{Scope, Tagger};
 use super::unshared::ReadStreams;
 use super::volume::{VolumeMerge, VolumeQuery};
-use super::wire::{Listing, Outcome, PatternsQuery, ReadStats, Report, Scanned, Work, unreadable};
+use super::wire::{Outcome, PatternsQuery, ReadStats, Report, Scanned, Work, unreadable};
 
 /// The circumstances of a scan.
 pub(super) struct Context<'a> {
@@ -189,7 +189,9 @@ impl Run<'_> {
     fn work(&self, work: Work) -> Result<Scanned, String> {
         match work {
             Work::Part(part) => self.part(&part),
-            Work::Streams { range, selectors, list } => self.streams(range, &selectors, &list),
+            Work::Streams { range, selectors, list, bytes_max } => {
+                self.streams(range, &selectors, Listed::new(&list, bytes_max))
+            }
             Work::Volume(query) => self.volume(&query),
             Work::Patterns(query) => self.patterns(&query),
             Work::Compare(comparison) => self.compare(&comparison),
@@ -431,8 +433,8 @@ impl Run<'_> {
         Ok(all.with(Outcome::Samples(samples)))
     }
 
-    fn streams(&self, range: TimeRange, selectors: &[String], list: &Listing) -> Result<Scanned, String> {
-        let (mut found, mut lease) = (Listed::new(list, selectors), self.budget.lease());
+    fn streams(&self, range: TimeRange, selectors: &[String], mut found: Listed<'_>) -> Result<Scanned, String> {
+        let mut lease = self.budget.lease();
         let mut regexes = logmesh_logql::RegexAllowance::default();
         let parsed: Result<Vec<StreamMatcher>, _> = selectors.iter().map(|text| regexes.parse_selector(text)).collect();
         let selectors = parsed.map_err(|error| error.to_string())?;
@@ -482,7 +484,7 @@ impl Run<'_> {
                 self.with_matches((tenant, range), &selectors, &open, &mut read)?.iter().for_each(|it| found.add(it));
             }
         }
-        let (outcome, is_cut) = found.finish()?;
+        let (outcome, is_cut) = found.finish();
         Ok(Scanned { report: Some(Report { is_cut, ..Report::default() }), ..read.with(outcome) })
     }
 }

@@ -25,6 +25,7 @@ use super::error::QueryError;
 use super::horizon::Horizon;
 use super::local::CancelOnDrop;
 use super::matched::Answers;
+use super::open_streams::OpenStreams;
 use super::tenants::Scope;
 use super::unshared::Unshared;
 use super::wire::{Outcome, Work};
@@ -173,7 +174,6 @@ impl QueryService {
         let (join, range) = (self.join.borrow().clone(), work.range());
         let horizon = self.horizon.lock().clone();
         let of_forwarders = horizon.judge(scope, &work)?;
-        let work = if scope.uses_cache { work } else { work.uncached() };
         let results = self.admit_and_run(scope, work, admitted).await;
         if let Err(QueryError::Busy(_)) = results {
             self.metrics.queries_refused.inc();
@@ -215,9 +215,13 @@ impl QueryService {
             return Err(QueryError::Busy(why.to_owned()));
         };
         let queued = if scope.shows_cost() { began.elapsed() } else { Duration::ZERO };
+        let open = (self.live_nodes() > 1).then(|| OpenStreams::of(self.coordinator.mesh.level(), &work)).flatten();
         // A slow archive makes an answer incomplete, so it must not take all of the time.
         let results = timeout(self.timeout, self.coordinator.run(scope, work, admitted, self.timeout / 10 * 9)).await;
         let mut results = results.map_err(|_| QueryError::TimedOut(self.timeout))??;
+        if let Some(open) = open {
+            Box::pin(open.note_in(&mut results, &self.coordinator, scope, self.timeout)).await;
+        }
         results.explanation.seconds.queue = queued.as_secs_f64();
         Ok(results)
     }

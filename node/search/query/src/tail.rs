@@ -243,8 +243,8 @@ impl Nodes {
     }
 
     async fn follow_peer(&self, node: NodeId, mut start: Start) -> Result<(), String> {
-        let version = self.seen.borrow().version_with(node).ok_or("no common message version")?;
-        let ask = encode_ask(version, &Ask::Follow(Box::new((*self.follow).clone())));
+        let level = self.seen.borrow().level_with(node).ok_or("no common level")?;
+        let ask = encode_ask(level, &Ask::Follow(Box::new((*self.follow).clone())));
         let mut response = self.net.request(node, ask).await.map_err(|error| error.to_string())?;
         while let Some(bytes) = response.next().await.map_err(|error| error.to_string())? {
             let update = decode_update(&bytes).map_err(|error| error.to_string())?;

@@ -235,12 +235,12 @@ impl Node {
     /// Answers the requests of peers. With a `failure`, it fails their scans with this message.
     async fn serve(&mut self, failure: Option<&str>) {
         while let Some(request) = self.incoming.requests.recv().await {
-            let (version, ask) = decode_ask(&request.body).unwrap();
+            let (level, ask) = decode_ask(&request.body).unwrap();
             let answer = match failure.filter(|_| ask.is_scan()) {
                 Some(message) => Answer::Failed(message.to_owned()),
                 None => self.service.coordinator.local.answer(ask).await,
             };
-            for frame in encode_answer(version, answer) {
+            for frame in encode_answer(level, answer) {
                 request.reply.send(frame).await.unwrap();
             }
             request.reply.finish().await.unwrap();

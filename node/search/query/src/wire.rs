@@ -1,10 +1,11 @@
 //! The messages between the coordinator of a query and the other nodes.
 //!
-//! A request uses the newest message version that both nodes support, and its answer uses the same version.
+//! A request has the level of the mesh, and its answer has the same level.
 
 mod export;
 mod frames;
 mod join;
+mod previous;
 mod tally;
 mod work;
 
@@ -15,12 +16,12 @@ use logmesh_api::explain::ScanReport;
 use logmesh_logql::Part;
 use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::level::{Feature, Level};
 use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::query::{BriefSurvey, Coverage, OwnScan, SurveyAnswer};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
-use logmesh_protocol::version::Versions;
 use logmesh_store::{Located, ReadError, ScanOutcome};
 use serde::{Deserialize, Serialize};
 
@@ -107,6 +108,8 @@ pub struct Scan {
     pub(crate) own: Option<OwnScan>,
     /// Batches of segments that other nodes wrote.
     pub(crate) assigned: Vec<(SegmentId, SeqSet)>,
+    /// Whether the node may use the aggregates of earlier scans, and keep those of this one.
+    pub(crate) uses_cache: bool,
 }
 
 /// A request for the matching records that a node accepts from now on.
@@ -236,16 +239,17 @@ pub(crate) struct Report {
     pub(super) is_cut: bool,
 }
 
-/// Encodes a request in `version`, which must be in [`Versions::PRESENT`].
-pub(crate) fn encode_ask(version: u8, ask: &Ask) -> Bytes {
-    let plain = codec::encode(version, ask);
+/// Encodes a request at a level.
+pub(crate) fn encode_ask(level: Level, ask: &Ask) -> Bytes {
+    let plain =
+        if level.has(Feature::TypedOptions) { codec::encode(level.number(), ask) } else { previous::encode(ask) };
     // A list of segments repeats a few journals. Uncompressed, that of a month could exceed the limit of a request.
     let compressed = (plain.len() >= COMPRESSED_BYTES_MIN).then(|| zstd::bulk::compress(&plain, 1));
     compressed.and_then(Result::ok).unwrap_or(plain).into()
 }
 
-/// Returns a request and its version. Decodes a query on another thread, because that compiles its regular expressions.
-pub async fn receive_ask(bytes: Bytes) -> Result<(u8, Ask), DecodeError> {
+/// Returns a request and its level. Decodes a query on another thread, because that compiles its regular expressions.
+pub async fn receive_ask(bytes: Bytes) -> Result<(Level, Ask), DecodeError> {
     if bytes.get(1).is_some_and(|variant| SURVEY_VARIANTS.contains(variant)) {
         return decode_ask(&bytes);
     }
@@ -258,16 +262,17 @@ pub async fn receive_ask(bytes: Bytes) -> Result<(u8, Ask), DecodeError> {
     }
 }
 
-/// Decodes a request of any version in [`Versions::PRESENT`]. Also returns the version, which the answer must use.
-pub(super) fn decode_ask(bytes: &[u8]) -> Result<(u8, Ask), DecodeError> {
+/// Decodes a request. Also returns its level, which the answer must use.
+pub(super) fn decode_ask(bytes: &[u8]) -> Result<(Level, Ask), DecodeError> {
     let plain = match zstd::zstd_safe::get_frame_content_size(bytes) {
         Ok(Some(size)) => Some(zstd::bulk::decompress(bytes, size.min(codec::LARGE_BYTES_MAX as u64) as usize)),
         Ok(None) | Err(_) => None,
     };
     let plain = plain.transpose().map_err(|error| DecodeError::Malformed(error.to_string()))?;
     let bytes = plain.as_deref().unwrap_or(bytes);
-    let version = Versions::PRESENT.version_of(bytes);
-    Ok((version, codec::decode_large(version, bytes)?))
+    let level = Level::of_message(bytes);
+    let is_typed = level.has(Feature::TypedOptions);
+    Ok((level, if is_typed { codec::decode_large(level.number(), bytes)? } else { previous::decode(bytes)? }))
 }
 
 /// Returns the message of [`Answer::Failed`] for a store that cannot be read.
@@ -280,9 +285,9 @@ pub(super) fn is_fault_of_node(message: &str) -> bool {
     [UNREADABLE, PANICKED].iter().any(|start| message.starts_with(start))
 }
 
-/// The byte after the version in [`Ask::Survey`] and [`Ask::Brief`].
+/// The byte after the level in [`Ask::Survey`] and [`Ask::Brief`].
 const SURVEY_VARIANTS: [u8; 2] = [0, 4];
-/// Size from which a request is sent as a zstd frame, whose first byte is no version.
+/// Size from which a request is sent as a zstd frame, whose first byte is no level.
 const COMPRESSED_BYTES_MIN: usize = 64 << 10;
 /// The start of the message for a store that cannot be read. Coordinators recognise this text, so it must not change.
 const UNREADABLE: &str = "a node could not read its store: ";

@@ -12,7 +12,6 @@ use logmesh_template::units::Nanoseconds;
 use super::{Leaf, Part, Work};
 use crate::ast::{RangeAggregation, Stage};
 use crate::groups::Kept;
-use crate::parser::QUERY_BYTES_MAX;
 use crate::runner::Layer;
 
 /// The cells of one scan, and the aggregates that it need not compute.
@@ -85,7 +84,8 @@ impl Part {
             template.split(|letter: char| !letter.is_ascii_alphanumeric()).any(|word| CLOCK_FUNCTIONS.contains(&word))
         });
         let is_later_pass = self.allowance.as_ref().is_some_and(|allowance| !allowance.is_first());
-        if reads_clock || is_later_pass || !self.may_be_cached() || !(1..=u64::BITS as usize).contains(&leaves.len()) {
+        let is_rounded = leaves.iter().any(|leaf| leaf.focus.is_some());
+        if reads_clock || is_later_pass || is_rounded || !(1..=u64::BITS as usize).contains(&leaves.len()) {
             return None;
         }
         let text = |leaf: &Leaf| {
@@ -93,14 +93,6 @@ impl Part {
             format!("{:?}", (op, log, unwrap, &leaf.key))
         };
         Some(leaves.iter().map(text).collect())
-    }
-
-    /// Makes all nodes evaluate the part without the aggregates of other scans. Older releases see a comment.
-    pub fn uncached(mut self) -> Self {
-        if self.is_metric() && self.may_be_cached() {
-            self.text.insert_str(0, UNCACHED);
-        }
-        self
     }
 
     /// Prepares the part for a scan with these cells. The result is only for this node.
@@ -146,11 +138,6 @@ impl Part {
         self.cuts.as_ref()
     }
 
-    /// A text without space for the comment is never cached.
-    fn may_be_cached(&self) -> bool {
-        !self.text.starts_with(UNCACHED) && self.text.len() + UNCACHED.len() <= QUERY_BYTES_MAX
-    }
-
     pub(super) fn leaves(&self) -> &[Leaf] {
         match &self.work {
             Work::Log(_) => &[],
@@ -161,7 +148,5 @@ impl Part {
 
 /// Maximum cells of a scan. The number of a cell's pane must fit into 16 bits.
 pub const CUTS_MAX: usize = 30_000;
-/// The start of the text of a part that must not use a cache. Other nodes recognise it, so it must not change.
-pub(super) const UNCACHED: &str = "# logmesh: no cache\n";
 /// The functions of templates that can return the time of the query.
 const CLOCK_FUNCTIONS: [&str; 2] = ["now", "date"];

@@ -95,7 +95,11 @@ fn some_queries_leave_the_cache_alone() {
     let sent = |part: Part| serde_json::from_str::<Part>(&serde_json::to_string(&part).unwrap()).unwrap();
     let with = |template: &str| part(&format!("count_over_time({{a=`b`}} | label_format c=`{template}` [1h])"));
     assert!(sent(with(r#"{{ .c | default "unknown" }}"#)).cache_key().is_some());
-    assert!(sent(with("{{ .c }}").uncached()).cache_key().is_none());
+    let quantile = part("quantile_over_time(0.5, {a=`b`} | unwrap c [1h])");
+    assert!(
+        quantile.cache_key().is_some()
+            && quantile.focused(&Arc::new(logmesh_logql::Focus::first())).cache_key().is_none()
+    );
     assert!(with("{{ unixEpoch now }}").cache_key().is_none());
 }
 

@@ -181,7 +181,8 @@ impl Steps<'_> {
 
     async fn scan(self, node: NodeId, order: ScanOrder, watch: Arc<Watch<'_>>) -> Result<Parts, Failure> {
         let (Self { scope, work, .. }, ScanOrder { own, assigned }) = (self, order);
-        let scan = Box::new(Scan { tenants: scope.tenants.clone(), work: work.clone(), own, assigned });
+        let (tenants, uses_cache) = (scope.tenants.clone(), scope.uses_cache);
+        let scan = Box::new(Scan { tenants, work: work.clone(), own, assigned, uses_cache });
         let scan = match &scope.selector {
             None => Ask::Scan(scan),
             Some(selector) => Ask::ScanWithin(scan, selector.clone()),

@@ -163,7 +163,7 @@ impl Checking<'_> {
         query: &CheckQuery,
     ) -> Result<CheckAnswer, QueryError> {
         let (tenants, work) = (self.streams.keys().cloned().collect(), Work::CrossCheck(Box::new(query.clone())));
-        let scan = Ask::Scan(Box::new(Scan { tenants, work, own: None, assigned }));
+        let scan = Ask::Scan(Box::new(Scan { tenants, work, own: None, assigned, uses_cache: true }));
         match self.service.coordinator.ask_once(node, scan).await {
             Some(Answer::Scanned(scanned)) => match *scanned {
                 Scanned { outcome: Outcome::CrossCheck(answer), read, .. } if read.damaged.is_empty() => Ok(answer),

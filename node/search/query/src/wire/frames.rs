@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use logmesh_protocol::codec::{self, DecodeError};
-use logmesh_protocol::version::Versions;
+use logmesh_protocol::level::Level;
 use thiserror::Error;
 
 use super::{Answer, ArchiveNote, Report, Scanned};
 
 /// Encodes an answer as frames. Splits a large answer into several of about `PART_BYTES` each, so that neither node
 /// needs the memory to encode or decode all of it at once.
-pub fn encode_answer(version: u8, mut answer: Answer) -> Vec<Bytes> {
+pub fn encode_answer(level: Level, mut answer: Answer) -> Vec<Bytes> {
     let mut frames = Vec::new();
     let report = if let Answer::Scanned(scanned) = &answer { scanned.report.as_ref() } else { None };
     let report = report.map(|report| Answer::Report(encode_report(report)));
@@ -17,7 +17,7 @@ pub fn encode_answer(version: u8, mut answer: Answer) -> Vec<Bytes> {
     let register = if let Answer::Survey { answer, .. } = &mut answer { answer.register.take() } else { None };
     let register = register.map(|coverage| ArchiveNote::Read { coverage, is_reader: false });
     for part in register.map(Answer::Archive).into_iter().chain(split(answer)).chain(report).chain(note) {
-        let whole = codec::encode(version, &part);
+        let whole = codec::encode(level.number(), &part);
         let mut pieces = whole.chunks(PIECE_BYTES).peekable();
         while let Some(piece) = pieces.next() {
             let kind = if pieces.peek().is_some() { FrameKind::More } else { FrameKind::Last };
@@ -27,7 +27,7 @@ pub fn encode_answer(version: u8, mut answer: Answer) -> Vec<Bytes> {
     frames
 }
 
-/// Encodes a report for the coordinator. It is JSON, so that a release can add fields without a new message version.
+/// Encodes a report for the coordinator. It is JSON, so that a release can add fields without a new level.
 fn encode_report(report: &Report) -> String {
     serde_json::to_string(report).expect("a report has only numbers and texts")
 }
@@ -77,7 +77,7 @@ impl AnswerDecoder {
             kind if kind == FrameKind::Progress as u8 && piece.is_empty() => Ok(None),
             kind if kind == FrameKind::Last as u8 => {
                 let answer = std::mem::take(&mut self.answer);
-                Ok(Some(codec::decode_large(Versions::PRESENT.version_of(&answer), &answer)?))
+                Ok(Some(codec::decode_large(Level::of_message(&answer).number(), &answer)?))
             }
             _ => Err(AnswerError::Unknown),
         }

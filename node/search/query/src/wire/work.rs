@@ -3,9 +3,11 @@
 //! Each `match` names all variants, so that a new kind does not compile without its answers. Messages identify a variant by
 //! its position, so new ones go last.
 
+use std::sync::Arc;
+
 use logmesh_analysis::compare::{Comparison, Samples};
 use logmesh_analysis::miner::LevelPart;
-use logmesh_logql::{Budget, Expr, Part, Partial, Pass, Retired, StreamMatcher, parse, parse_selector};
+use logmesh_logql::{Budget, Expr, Part, Partial, Pass, Retired, Rounding, StreamMatcher, parse, parse_selector};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::TimeRange;
 use serde::{Deserialize, Serialize};
@@ -27,6 +29,8 @@ pub(crate) enum Work {
         selectors: Vec<String>,
         /// The kind of listing.
         list: Listing,
+        /// The size at which a node cuts its list.
+        bytes_max: usize,
     },
     /// Computes the volume of streams.
     Volume(VolumeQuery),
@@ -35,9 +39,7 @@ pub(crate) enum Work {
     /// Samples two sets of lines.
     Compare(Comparison),
     /// Like [`Work::Part`] for a metric query, but the node leaves out groups instead of failing if there are too many.
-    Pass(Part, Pass),
-    Slots(Retired),
-    Spans(Retired),
+    Pass(Part, Pass, Option<Rounding>),
     /// Lists batches for an export, or returns a page of their rows.
     Export(Box<ExportQuery>),
     /// Reads the exposures and outcomes of an experiment.
@@ -63,13 +65,6 @@ pub struct PatternsQuery {
     pub query: String,
 }
 
-impl PatternsQuery {
-    /// Asks for the level of each pattern. The request is a comment in the query.
-    pub(crate) fn with_levels(self) -> Self {
-        Self { query: format!("{WITH_LEVELS}{}", self.query), ..self }
-    }
-}
-
 /// The kinds of listings of [`Work::Streams`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Listing {
@@ -93,26 +88,14 @@ pub(crate) enum EqualEntries {
 }
 
 impl Work {
-    /// Makes the nodes do the work without their caches.
-    pub(crate) fn uncached(self) -> Self {
-        match self {
-            Self::Part(part) => Self::Part(part.uncached()),
-            Self::Pass(part, pass) => Self::Pass(part.uncached(), pass),
-            Self::Streams { .. } | Self::Volume(_) | Self::Patterns(_) | Self::Compare(_) => self,
-            Self::Export(_) | Self::Experiment(_) | Self::Quality(_) => self,
-            Self::Slots(_) | Self::Spans(_) | Self::News(_) | Self::Suspects(_) | Self::CrossCheck(_) => self,
-        }
-    }
-
     /// Returns the time range of the records that the scan needs.
     pub(crate) fn range(&self) -> TimeRange {
         match self {
-            Self::Part(part) | Self::Pass(part, _) => part.range(),
+            Self::Part(part) | Self::Pass(part, ..) => part.range(),
             Self::Streams { range, .. } => *range,
             Self::Volume(query) => query.range,
             Self::Patterns(query) => query.range,
             Self::Compare(comparison) => comparison.range(),
-            Self::Slots(never) | Self::Spans(never) => match *never {},
             Self::Export(query) => query.part.range(),
             Self::Experiment(scan) => scan.range,
             Self::Quality(scan) => scan.range,
@@ -125,12 +108,15 @@ impl Work {
     /// Gives the work the memory of the node that scans.
     pub(crate) fn within(self, budget: Budget) -> Self {
         match self {
-            Self::Pass(part, pass) => Self::Part(part.for_pass(pass, budget)),
+            Self::Pass(part, pass, None) => Self::Part(part.for_pass(pass, budget)),
+            Self::Pass(part, pass, Some(rounding)) => {
+                Self::Part(part.focused(&Arc::new(rounding.into())).for_pass(pass, budget))
+            }
             Self::Experiment(scan) => Self::Experiment(Box::new(UnitScan { budget, ..*scan })),
             Self::Quality(scan) => Self::Quality(Box::new(CaseScan { budget, ..*scan })),
             Self::Part(_) | Self::Export(_) => self,
             Self::Streams { .. } | Self::Volume(_) | Self::Patterns(_) | Self::Compare(_) => self,
-            Self::Slots(_) | Self::Spans(_) | Self::News(_) | Self::Suspects(_) | Self::CrossCheck(_) => self,
+            Self::News(_) | Self::Suspects(_) | Self::CrossCheck(_) => self,
         }
     }
 
@@ -141,7 +127,7 @@ impl Work {
             Self::Pass(..) | Self::Volume(_) | Self::Patterns(_) | Self::Compare(_) => EqualEntries::Added,
             Self::Part(_) | Self::Streams { .. } | Self::Export(_) => EqualEntries::Merged,
             Self::Experiment(_) | Self::Quality(_) => EqualEntries::Merged,
-            Self::Slots(_) | Self::Spans(_) | Self::News(_) | Self::Suspects(_) => EqualEntries::Sought,
+            Self::News(_) | Self::Suspects(_) => EqualEntries::Sought,
             Self::CrossCheck(_) => EqualEntries::Sought,
         }
     }
@@ -154,9 +140,9 @@ impl Work {
             Expr::Metric(_) => None,
         };
         let selectors = match self {
-            Self::Slots(_) | Self::Spans(_) | Self::News(_) | Self::Suspects(_) | Self::CrossCheck(_) => return None,
+            Self::News(_) | Self::Suspects(_) | Self::CrossCheck(_) => return None,
             _ if is_idle => None,
-            Self::Part(part) | Self::Pass(part, _) => Some(part.selectors().to_vec()),
+            Self::Part(part) | Self::Pass(part, ..) => Some(part.selectors().to_vec()),
             Self::Export(query) => Some(query.part.selectors().to_vec()),
             Self::Streams { selectors, .. } => selectors.iter().map(|text| parse_selector(text).ok()).collect(),
             Self::Volume(query) => query.selector.iter().map(|text| parse_selector(text).ok()).collect(),
@@ -260,5 +246,3 @@ fn cut<T>(list: Vec<T>, bytes_of: impl Fn(&T) -> usize, outcome: fn(Vec<T>) -> O
 
 /// Approximate size of the parts of a large answer.
 const PART_BYTES: usize = 8 << 20;
-/// The start of a query for patterns with their levels. Other nodes recognise this text, so it must not change.
-const WITH_LEVELS: &str = "# logmesh: patterns with levels\n";
