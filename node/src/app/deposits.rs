@@ -39,7 +39,7 @@ async fn ask(app: &App, node: NodeId, name: &str) -> Option<Option<Kept>> {
     serde_json::from_slice(&app.net.ask(node, [&[TAG], name.as_bytes()].concat().into()).await?).ok()
 }
 
-/// The first byte of requests. No message version and no other request has this number, so release 0.2.0 drops them.
+/// The first byte of requests. No message version and no other request has this number.
 const TAG: u8 = 0x97;
 /// Maximum members that are asked at a time.
 const ASKED_MAX: usize = 32;

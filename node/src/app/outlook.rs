@@ -43,7 +43,7 @@ impl App {
                 _ if member.own => own.clone(),
                 _ if !matches!(member.state, MemberState::Live | MemberState::Leaving) => unknown("the node is away"),
                 Some(told) => told,
-                None => unknown("the node has just started, or runs an older release"),
+                None => unknown("the node has just started"),
             };
             let node = if member.name.is_empty() { &member.node } else { &member.name };
             Outlook { node: node.clone(), ..outlook }

@@ -8,7 +8,6 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use logmesh_api::hosts::{Host, HostState, ListedKey, Resending, Role};
 use logmesh_api::status::{Member, MemberState};
-use logmesh_intake::forwarders::FACT;
 use logmesh_intake::forwarders::key::{CLOSED_ROWS, CLUSTER_KEY, Key, Keys, LIFETIME, RESEND_ROW, REVOKED_ROWS};
 use logmesh_intake::forwarders::terms;
 use logmesh_intake::{IntakeError, run_blocking};
@@ -114,7 +113,6 @@ pub(super) async fn list_keys(State(app): State<SharedApp>) -> Json<Vec<ListedKe
 pub(super) async fn create_key(State(app): State<SharedApp>, request: Request) -> Result<Json<ListedKey>, Refused> {
     let (parts, body) = request.into_parts();
     accepting(&app)?;
-    refuse_older_members(&app)?;
     let params = Params::read_known(&parts.uri, &[])?;
     let read = terms::read(&read_form(body, TERMS_BYTES_MAX).await?, Clock::timestamp());
     let (terms, expires) = read.map_err(Refused::bad_request)?;
@@ -184,18 +182,6 @@ fn show(app: &App, keys: &Keys, key: &Key) -> ListedKey {
     let closed = keys.closed(key, Clock::timestamp()).map(str::to_owned);
     let hosts = app.forwarders.roster.lock().hosts_of(&key.terms.id);
     ListedKey { terms: key.terms.clone(), closed, hosts, ..ListedKey::default() }
-}
-
-/// Refuses while a member runs a release whose answers would not mention late forwarders.
-fn refuse_older_members(app: &App) -> Result<(), Refused> {
-    let seen = app.seen.borrow();
-    let is_older = |node| seen.facts.get(node).is_some_and(|facts| !facts.contains_key(FACT));
-    let Some((node, _)) = seen.view.peers.iter().find(|(node, peer)| peer.live && is_older(node)) else {
-        return Ok(());
-    };
-    let name = seen.names.get(node).cloned().unwrap_or_else(|| node.to_string());
-    let sentence = format!("the member {name} is still starting, or its release knows no forwarders; upgrade it first");
-    Err(Refused::new(StatusCode::CONFLICT, sentence))
 }
 
 /// Returns the one thing that has the wanted name or id.

@@ -32,8 +32,6 @@ pub(super) async fn add(
     let read = read_receiver(&uri, body).await;
     caller.audit(&read.as_ref().map_or_else(|_| Params::default(), |(_, listed, _)| audited(listed)));
     let (definition, listed, may_replace) = read?;
-    receivers::check_releases(&app.seen.borrow(), &listed.kind)
-        .map_err(|why| Refused::new(StatusCode::CONFLICT, why))?;
     let row =
         move |replica: &Replica, now: Now| receivers::put(replica.policies(), definition, may_replace, now.timestamp);
     app.policies.change(row).await?;

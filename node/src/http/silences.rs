@@ -33,13 +33,7 @@ pub(super) async fn add(
     let new: NewSilence = serde_json::from_slice(&body::read_form(body, BODY_BYTES_MAX).await?)
         .map_err(|error| Refused::bad_request(format!("send JSON with matchers, duration and comment: {error}")))?;
     let (tenant, grant) = (caller.writable_tenant()?, caller.grant());
-    // Older releases compare the selectors of a silence and a group as texts.
-    let as_in_groups = |team: &String| {
-        let groups = app.alerts.ruler.groups(std::slice::from_ref(&tenant), Some(team));
-        let others = groups.iter().filter_map(|group| group.stored.selector.as_ref());
-        others.min_by_key(|other| *other != team).unwrap_or(team).clone()
-    };
-    let selector = grant.selector.as_ref().map(as_in_groups);
+    let selector = grant.selector.clone();
     let owner = Silence {
         covers_mesh: tenant == "default" && grant.has(Right::Admin),
         tenant,

@@ -29,9 +29,6 @@ pub(super) async fn announce(app: &App) -> Outcome {
 
 /// Writes the [marks](idle) of the rules that have matched, or have none yet.
 async fn renew_marks(app: &App) {
-    if !app.members_without_filters().is_empty() {
-        app.intake.on_matched_elsewhere(None);
-    }
     let matched = app.intake.matched_rules();
     for rule in app.intake.drops().0 {
         let (table, now) = (app.policies.table(), Clock::timestamp());

@@ -40,8 +40,6 @@ pub(super) async fn run(app: &SharedApp) -> Outcome {
             let found = troubles(app).await?;
             announce(app, &found);
             *own.lock() = found;
-            let seen = app.seen.borrow().clone();
-            app.alerts.notifier.warn_of_unable_nodes(&seen, app.node);
             sleep(watchdog::interval(watch_after)).await;
         }
         app.alerts.ruler.set_built_in(None);

@@ -28,9 +28,7 @@ export type Completeness = Narrow<
 
 /** Returns only the fields of a reply that are about its completeness. */
 export const completenessOf = (reply: Completeness): Completeness => {
-  const { complete, missing, warnings, forwarders, late_forwarders } = reply;
-  // Behind a load balancer, a node of an older release can answer. It sends only warnings.
-  const doubts = reply.doubts ?? warnings?.map(message => ({ reason: "", message, gap: true }));
+  const { complete, doubts, missing, warnings, forwarders, late_forwarders } = reply;
   return { complete, doubts, missing, warnings, forwarders, late_forwarders };
 };
 

@@ -26,7 +26,6 @@ function refresh(reader: string): void {
   last = { reader, at: Date.now() };
   const entries = ({ key: { kind, scope, name }, id, owner }: SharedObject) =>
     [`${kind}\n${id}`, `${kind}\n${scope}\n${name}`].map(key => [key, owner] as const);
-  // A node of an older release has no such list.
   getJson<SharedObject[]>("logmesh/v1/objects/owners").then(
     all => reader === last.reader && (owners.value = new Map(all.flatMap(entries))),
     () => undefined,

@@ -5,14 +5,11 @@ import { quote, withStage } from "./logql";
 import { askOwn } from "./node";
 import type * as api from "./openapi";
 
-/** The answers of older releases have no `metadata`. */
-type Addressed = api.Line;
-
 /** A line as it is stored, with the selectors of ever more lines around it. */
 export type Target = api.Answers["GET line/{address}"];
 
-export const isLine = ({ time, stream, metadata, line: text }: Addressed, line: Line): boolean =>
-  isSame({ ns: time, text, labels: stream, metadata: metadata ?? line.metadata }, line);
+export const isLine = ({ time, stream, metadata, line: text }: api.Line, line: Line): boolean =>
+  isSame({ ns: time, text, labels: stream, metadata }, line);
 
 export const findTarget = async (address: string, signal?: AbortSignal): Promise<Target> =>
   (await askOwn<Target>(`line/${address}`, {}, signal)).data;

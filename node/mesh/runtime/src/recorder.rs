@@ -210,7 +210,7 @@ pub const AUDIT_TENANT: &str = "logmesh:audit";
 pub const EVENTS_TENANT: &str = "logmesh:events";
 /// The tenant with the history of the alerts of all tenants. Only admins can read it directly.
 pub const ALERTS_TENANT: &str = "logmesh:alerts";
-/// The tenants that clients can only read. No other tenant has a colon in its name, so older releases refuse them, too.
+/// The tenants that clients can only read. No other tenant has a colon in its name.
 pub const RESERVED_TENANTS: &[&str] = &[AUDIT_TENANT, EVENTS_TENANT, ALERTS_TENANT];
 /// Maximum size of all queued details. Further ones are cut to [`SHORT_DETAILS_BYTES`].
 const DETAILS_BYTES_MAX: usize = 16 << 20;

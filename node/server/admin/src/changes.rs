@@ -12,7 +12,6 @@ mod undo;
 use logmesh_api::changes::{self as api, Effect, PastChange};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::facts;
 use logmesh_runtime::policies::PolicyError;
 use tokio::sync::MutexGuard;
 use tracing::{error, info};
@@ -109,21 +108,12 @@ pub async fn preview_undo(services: &Services) -> Result<Effect, ChangeError> {
     let undo = Undo::plan(services).await?;
     let mut effect = preview(services, &undo.change, Depth::Recent).await?;
     effect.notes.extend(undo.notes(services));
-    let unrecorded = |node| format!("{node} runs an older release; changes made through it are not in the history");
-    effect.warnings.extend(older_nodes(services).into_iter().map(unrecorded));
     Ok(Effect { undoes: Some(undo.record.show(false)), ..effect })
 }
 
 /// Returns the latest changes.
 pub fn list(services: &Services) -> api::History {
-    api::History { changes: History::of(&services.policies.table()).show(), older_nodes: older_nodes(services) }
-}
-
-fn older_nodes(services: &Services) -> Vec<String> {
-    let seen = services.seen.borrow();
-    let live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| node);
-    let older = live.filter(|node| seen.facts.get(node).is_some_and(|known| !facts::keeps_history(known)));
-    older.map(|node| seen.called(*node)).collect()
+    api::History { changes: History::of(&services.policies.table()).show(), older_nodes: Vec::new() }
 }
 
 const SECOND_NANOS: i64 = 1_000_000_000;

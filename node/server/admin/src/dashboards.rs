@@ -1,4 +1,4 @@
-//! Dashboards, as rows of the policies. Releases without dashboards pass these rows on unchanged.
+//! Dashboards, as rows of the policies.
 //!
 //! Each version has a row of its own, so nodes that change a dashboard at the same time overwrite nothing. The latest version
 //! is the present one, and the others are its history. A removal is a version without content.

@@ -9,7 +9,6 @@ use logmesh_protocol::id::NodeId;
 use logmesh_query::archive::Archive;
 use logmesh_query::{Deleted, QueryService};
 use logmesh_runtime::announce::Seen;
-use logmesh_runtime::facts::OUTLOOK;
 use logmesh_runtime::jobs::Jobs;
 use logmesh_runtime::mesh::{Join, Mesh};
 use logmesh_runtime::metrics::Metrics;
@@ -50,13 +49,4 @@ pub struct Services {
     pub transfers: Transfers,
     /// The deletions that this node applies.
     pub deleted: watch::Receiver<Deleted>,
-}
-
-impl Services {
-    /// Returns the running members that know neither the filters nor the samples of rules.
-    pub fn members_without_filters(&self) -> Vec<NodeId> {
-        let seen = self.seen.borrow();
-        let live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node);
-        live.filter(|node| seen.facts.get(node).is_some_and(|facts| !facts.contains_key(OUTLOOK))).collect()
-    }
 }

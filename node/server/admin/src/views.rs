@@ -1,4 +1,4 @@
-//! Shared views, as rows of the policies. Releases without views pass these rows on unchanged.
+//! Shared views, as rows of the policies.
 
 use logmesh_api::views::View;
 use logmesh_logql::is_same_selector;

@@ -1,4 +1,4 @@
-//! Groups of rules, as rows of the policies. Releases without a ruler pass these rows on unchanged.
+//! Groups of rules, as rows of the policies.
 //!
 //! Like views, groups use a fixed set of keys, so that they cannot take the space of tokens. A row has the version `1`, the
 //! id of the group, the id of its owner and the group as JSON, separated by spaces. So a change parses no other group.

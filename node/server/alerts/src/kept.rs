@@ -1,7 +1,7 @@
 //! Stores the samples of recording rules as records, so that a chart outlives its logs.
 //!
 //! The records are in the tenant of the history of alerts, where all releases hide them from clients and erase their quotes.
-//! Each figure is a duty of its own, which older releases decline. Its state only saves work: a turn compares the stored
+//! Each figure is a duty of its own. Its state only saves work: a turn compares the stored
 //! samples with the logs, and readers take one record for each time.
 
 mod census;

@@ -11,7 +11,6 @@ mod sent;
 #[cfg(test)]
 pub(crate) mod tests;
 mod trial;
-mod unable;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -63,8 +62,6 @@ struct State {
     /// The deletions whose records and texts no outbox has.
     masks: Arc<Masks>,
     next_sweep: Instant,
-    /// Since when this node warns of members that cannot send to some receivers.
-    unable_since: Option<Timestamp>,
 }
 
 /// A delivery that is about to begin.
@@ -84,7 +81,7 @@ impl Notifier {
     ) -> Self {
         let (table, silences, masks) = (Arc::default(), Silences::default(), Arc::default());
         let (outboxes, next_sweep) = (BTreeMap::new(), Instant::now());
-        let state = Mutex::new(State { table, outboxes, silences, masks, next_sweep, unable_since: None });
+        let state = Mutex::new(State { table, outboxes, silences, masks, next_sweep });
         let (has_work, has_progress) = (Notify::new(), Notify::new());
         Self { policies, deleted, metrics, external_url, state, has_work, has_progress, trial_turn: Default::default() }
     }

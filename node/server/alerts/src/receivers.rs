@@ -10,11 +10,8 @@ mod tests;
 use std::time::Duration;
 
 use logmesh_api::alerts::receivers::{Kind, ListedReceiver, NewReceiver};
-use logmesh_protocol::id::NodeId;
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::announce::Seen;
-use logmesh_runtime::facts::lacks_pagers;
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
 use logmesh_runtime::recorder::RESERVED_TENANTS;
 use logmesh_settings::config::{check_tenant, parse_duration, show_duration};
@@ -66,8 +63,8 @@ pub(crate) enum Format {
     PagerDuty,
 }
 
-/// A chat that accepts the body for Slack or for a webhook, but does not show it. These are no kinds of their own, because
-/// earlier releases would ignore such a receiver.
+/// A chat that accepts the body for Slack or for a webhook, but does not show it. The address tells which, so stored
+/// receivers need no other kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Chat {
     Mattermost,
@@ -233,24 +230,6 @@ pub fn put(
         return Err(ReceiverError::TooLarge(text.len()));
     }
     Ok(Some(table.put(&key, text, None, now).map_err(PolicyError::from)?))
-}
-
-/// Returns whether the last release ignores receivers of this kind.
-pub fn is_new_kind(kind: &Kind) -> bool {
-    matches!(kind, Kind::Email | Kind::PagerDuty)
-}
-
-/// Refuses while a member would evaluate rules without sending their alerts to such a receiver.
-pub fn check_releases(seen: &Seen, kind: &Kind) -> Result<(), String> {
-    let Some(node) = unable_nodes(seen).into_iter().find(|_| is_new_kind(kind)) else { return Ok(()) };
-    let (name, kind) = (seen.called(node), kind.word());
-    Err(format!("the member {name} runs a release that cannot send to the kind {kind}; upgrade it first"))
-}
-
-/// Returns the live members that cannot send to the [new kinds](is_new_kind).
-pub fn unable_nodes(seen: &Seen) -> Vec<NodeId> {
-    let live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node);
-    live.filter(|node| seen.facts.get(node).is_some_and(|facts| lacks_pagers(facts))).collect()
 }
 
 /// Refuses a name that is not a short word. The error does not quote it, because it may be an address by mistake.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub struct History {
     /// The latest changes, the newest first.
     pub changes: Vec<PastChange>,
-    /// The names of the running nodes whose release does not record the changes that are made through them.
+    /// Always empty.
     pub older_nodes: Vec<String>,
 }
 
@@ -97,8 +97,7 @@ pub struct TenantImpact {
     pub examples: Vec<String>,
 }
 
-/// Returns the route that shows the [`Effect`] of a request to `path`. It takes the same method and parameters. A
-/// parameter would not do, because older nodes could ignore it and make the change.
+/// Returns the route that shows the [`Effect`] of a request to `path`. It takes the same method and parameters.
 pub fn preview_path(path: &str) -> String {
     path.replacen("/logmesh/v1", PREVIEW_PATH, 1)
 }

@@ -180,8 +180,7 @@ fn whole_if_possible<S: Serializer>(seconds: &f64, serializer: S) -> Result<S::O
 
 /// The route that lists, creates and cancels delete requests.
 pub const PATH: &str = "/loki/api/v1/delete";
-/// The route that shows the progress of requests. It also creates them, with the further parameters `secret`, `text` and `now`,
-/// which older nodes would ignore on [`PATH`].
+/// The route that shows the progress of requests. It also creates them, with the further parameters `secret`, `text` and `now`.
 pub const STATUS_PATH: &str = "/logmesh/v1/deletions";
 /// The route that erases the records of a request at once.
 pub const ERASE_PATH: &str = "/logmesh/v1/deletions/erase";

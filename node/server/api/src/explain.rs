@@ -43,7 +43,7 @@ pub struct NodeScan {
     pub node: String,
     /// The time from the request to the end of its answer.
     pub seconds: f64,
-    /// The work of the node. Older releases do not report it.
+    /// The work of the node.
     pub report: Option<ScanReport>,
 }
 

@@ -165,7 +165,7 @@ export const replaceGroup = async (namespace: string, group: GroupSpec, version:
 /** Returns the tag of a group, without what a proxy has added. */
 function versionOf({ headers }: Response): string {
   const hash = headers.get("ETag")?.match(/[\da-f]{16,}/);
-  if (!hash) throw new Error("the node has sent no version of the rule; it may run an older release");
+  if (!hash) throw new Error("the node has sent no version of the rule");
   return `"${hash[0]}"`;
 }
 

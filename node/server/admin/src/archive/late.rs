@@ -50,6 +50,6 @@ pub(crate) fn is_informed(replica: &Replica, own: NodeId) -> bool {
     2 * (replica.deletions_known_by() + 1) > others + 1
 }
 
-/// The key of the setting. Older releases ignore it.
+/// The key of the setting.
 const KEY: &str = "uninformed_uploads";
 const VERSION: u8 = 1;

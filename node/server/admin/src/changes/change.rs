@@ -9,7 +9,7 @@ use logmesh_protocol::retention::{DEFAULT_NAME, Definitions, used_key};
 use logmesh_protocol::segment::Class;
 use logmesh_protocol::time::Now;
 use logmesh_query::baselines;
-use logmesh_runtime::announce::{Seen, knows_mesh_settings};
+use logmesh_runtime::announce::Seen;
 use logmesh_runtime::limits::Values;
 use logmesh_runtime::policies::PolicyError;
 use logmesh_settings::config::read_mesh_setting;
@@ -45,7 +45,7 @@ pub enum ChangeError {
 }
 
 impl Change {
-    /// Fails if the value does not fit the other values, or the releases of the nodes.
+    /// Fails if the value does not fit the other values.
     pub(super) fn check(&self, services: &Services) -> Result<(), ChangeError> {
         let Some(value) = &self.value else { return Ok(()) };
         let is_new = self.subject.value(services).is_none();
@@ -60,7 +60,7 @@ impl Change {
                 class_named(services, value)?;
                 if is_new && selector.is_some() { check_selector_count(services) } else { Ok(()) }
             }
-            Subject::Setting { name } => read_setting(services, name, value).and_then(|_| check_releases(services)),
+            Subject::Setting { name } => read_setting(services, name, value).map(drop),
             Subject::Class { .. } if self.turns_archive_on(services) && services.archive.is_none() => {
                 Err(ChangeError::Invalid("this node has no archive; first set archive.location on all nodes".into()))
             }
@@ -150,19 +150,6 @@ fn check_selector_count(services: &Services) -> Result<(), ChangeError> {
         return Ok(());
     }
     Err(ChangeError::Invalid(format!("{SELECTORS_MAX} selectors are assigned already; combine some of them")))
-}
-
-/// Fails if the release of a live node does not support changes of mesh-wide settings at run time.
-fn check_releases(services: &Services) -> Result<(), ChangeError> {
-    let seen = services.seen.borrow();
-    let mut live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| node);
-    let Some(node) = live.find(|node| !seen.facts.get(node).is_some_and(|facts| knows_mesh_settings(facts))) else {
-        return Ok(());
-    };
-    Err(ChangeError::Conflict(format!(
-        "node {} runs an older release, which refuses changed settings; upgrade it first",
-        seen.called(*node)
-    )))
 }
 
 /// Writes or removes a rule together with its [mark](idle).

@@ -1,4 +1,4 @@
-//! The latest changes, as rows of the policies. Releases without a history pass these rows on unchanged.
+//! The latest changes, as rows of the policies.
 //!
 //! The table never forgets a removed key, so keys are reused. Each node writes to keys of its own, so that concurrent
 //! changes do not overwrite each other's records.

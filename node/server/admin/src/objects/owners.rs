@@ -1,4 +1,4 @@
-//! The owners of objects. Each has a row beside its object, so that an edit or an older release cannot drop it.
+//! The owners of objects. Each has a row beside its object, so that an edit cannot drop it.
 //!
 //! A row has a hash of the object's key, a space and the owner. It therefore quotes nothing that an erasure must remove.
 

@@ -160,7 +160,6 @@ impl<'a> Rehearsal<'a> {
         let fields = object.read().map_err(|_| "a field is unknown, or has the wrong type")?;
         let definition = NewReceiver { name: object.key.name.clone(), ..fields };
         Receiver::new(&definition, self.writer.now)?;
-        receivers::check_releases(&self.services.seen.borrow(), &definition.kind)?;
         Ok(Vec::from_iter(receivers::put(&self.table, definition, true, self.writer.now)?))
     }
 

@@ -1,4 +1,4 @@
-//! The requests between nodes for backups and restores. They need message version 6.
+//! The requests between nodes for backups and restores.
 //!
 //! A request is small. So a node that should store extents gets only a ticket, and fetches them when it has the memory.
 
@@ -102,11 +102,6 @@ pub(super) async fn store(
     Ok(ask(services, node, &Request::Store { ticket: offer.ticket, tenants }).await?.0)
 }
 
-/// Tells whether a peer knows these requests.
-pub(super) fn is_able(services: &Services, node: NodeId) -> bool {
-    services.seen.borrow().version_with(node) >= Some(VERSION_MIN)
-}
-
 async fn take(services: &Services, node: NodeId, ticket: u64) -> Result<Vec<Packaged>, String> {
     let (ids, mut response): (Vec<ExtentId>, _) = ask(services, node, &Request::Take { ticket }).await?;
     let mut extents = Vec::new();
@@ -121,9 +116,6 @@ async fn take(services: &Services, node: NodeId, ticket: u64) -> Result<Vec<Pack
 async fn ask<T: DeserializeOwned>(services: &Services, node: NodeId, request: &Request) -> Result<(T, Pieces), String> {
     if !services.seen.borrow().view.peers.get(&node).is_some_and(|peer| peer.live) {
         return Err("it is away".to_owned());
-    }
-    if !is_able(services, node) {
-        return Err(OLDER.to_owned());
     }
     let response = timeout(SILENCE_MAX, services.net.request(node, codec::encode(TAG, request).into())).await;
     let response = response.map_err(|_| SILENT)?.map_err(|error| error.to_string())?;
@@ -154,8 +146,6 @@ impl Pieces {
 
 /// The first byte of requests and answers. No message version has this number.
 const TAG: u8 = 0x81;
-const VERSION_MIN: u8 = 6;
 /// Maximum wait for a piece of an answer. It includes the time to receive and store an object.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 const SILENT: &str = "it did not answer in time";
-pub(super) const OLDER: &str = "it runs an older release, which knows no backups; upgrade it";

@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep};
 use super::catch_up::note_restore;
 use super::plan::{Facts, Plan};
 use super::takeover::Takeover;
-use super::{TransferError, inventory, peers, problem};
+use super::{TransferError, inventory};
 use crate::changes::{Author, Change, ChangeError, Subject, Turn, show_terms};
 use crate::quotes::{Quote, examine};
 use crate::services::Services;
@@ -74,11 +74,6 @@ pub async fn restore_state(
     request: &StateRequest,
     backup: &Snapshot,
 ) -> Result<StateReport, TransferError> {
-    let live: Vec<_> =
-        services.seen.borrow().view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node).collect();
-    if let Some(node) = live.into_iter().find(|node| !peers::is_able(services, *node)) {
-        return Err(TransferError::Conflict(problem(services, node, peers::OLDER)));
-    }
     let turn = Turn::take(services, author).await;
     let takeover = match request.restored_until {
         None => Takeover::prepare(services, backup, request, role).await?,

@@ -113,7 +113,7 @@ impl Saver {
     }
 }
 
-/// The start of the keys in the store. Older releases ignore them.
+/// The start of the keys in the store.
 const PREFIX: &str = "duty/";
 /// Minimum time between two writes. If all nodes crash at once, they repeat the turns of this time.
 const PAUSE: Duration = Duration::from_secs(2);

@@ -9,7 +9,6 @@ use logmesh_runtime::facts::FAILING_RECEIVERS;
 
 use super::{Notifier, Outbox};
 use crate::alert::RuleCounts;
-use crate::receivers::{is_new_kind, unable_nodes};
 use crate::rule::{Group, Rule};
 
 /// The reason and the beginning of the failures of each receiver, by its id.
@@ -36,13 +35,7 @@ impl Notifier {
                 let (reason, since) = fact.get(&id)?.clone();
                 Some(Failure { node: node.clone(), reason, since })
             };
-            let listed = outbox.receiver.listed();
-            let unable = unable_nodes(seen).into_iter().filter(|_| is_new_kind(&listed.kind)).map(|node| Failure {
-                node: seen.called(node),
-                reason: TOO_OLD.to_owned(),
-                since: rfc3339(outbox.receiver.added),
-            });
-            ListedReceiver { failures: unable.chain(facts.iter().filter_map(failure)).collect(), ..listed }
+            ListedReceiver { failures: facts.iter().filter_map(failure).collect(), ..outbox.receiver.listed() }
         };
         self.lock().outboxes.values().map(list).collect()
     }
@@ -100,6 +93,3 @@ impl Notifier {
         self.lock().outboxes.values().filter_map(entry).collect()
     }
 }
-
-const TOO_OLD: &str =
-    "the release of a node cannot send to this kind, so the alerts of its rules are missing; upgrade it";

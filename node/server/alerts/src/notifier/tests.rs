@@ -1,14 +1,11 @@
 //! Drives the outboxes without a network: a test takes the deliveries, and says how they end.
 
-use logmesh_api::alerts::receivers::{Kind, ListedReceiver, NewReceiver};
+use logmesh_api::alerts::receivers::{Kind, NewReceiver};
 use logmesh_api::alerts::silences::{NewSilence, Silence};
 use logmesh_protocol::deletion::{Deletion, DeletionTable};
-use logmesh_protocol::id::{Boot, NodeId};
+use logmesh_protocol::id::NodeId;
 use logmesh_protocol::policy::PolicyRow;
-use logmesh_protocol::replica::Peer;
 use logmesh_query::{Quoted, Texts};
-use logmesh_runtime::announce::Seen;
-use logmesh_runtime::facts::PAGERS;
 use logmesh_runtime::policies::slots::Writer;
 
 use super::*;
@@ -254,27 +251,6 @@ fn the_recipients_of_a_rule_are_known_before_it_fires() {
         let text = format!("{{name: g, labels: {{severity: critical}}, rules: [{{alert: A, {rule}}}]}}");
         let found = node.notifier.recipients(tenant, &Group::parse(text.as_bytes()).unwrap()).remove(0);
         assert_eq!(format!("{} / {}", found.certain.join(" "), found.possible.join(" ")), expected, "{rule}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_member_of_an_earlier_release_is_reported_for_the_kinds_that_it_lacks() {
-    let node = Node::new([receiver("hook", Kind::Webhook), receiver("p", Kind::PagerDuty)]);
-    let mut seen = Seen::default();
-    for (at, (live, keys)) in
-        [(true, &["version"][..]), (true, &["version", PAGERS]), (true, &[]), (false, &["version"])].iter().enumerate()
-    {
-        let id = NodeId::from_bytes([at as u8; 32]);
-        seen.view.peers.insert(id, Peer { live: *live, boot: Boot::from_bytes([0; 16]), said: Arc::default() });
-        seen.facts.insert(id, Arc::new(keys.iter().map(|key| ((*key).to_owned(), "1".to_owned())).collect()));
-        seen.names.insert(id, format!("n{at}"));
-    }
-    let nodes = |listed: ListedReceiver| Vec::from_iter(listed.failures.into_iter().map(|failure| failure.node));
-    assert_eq!(Vec::from_iter(node.notifier.receivers(&seen, "own").into_iter().map(nodes)), [vec![], vec!["n0"]]);
-    for (own, seen, expected) in [(9, &seen, ""), (1, &seen, "p: "), (1, &seen, ""), (1, &Seen::default(), "p: ")] {
-        node.notifier.warn_of_unable_nodes(seen, NodeId::from_bytes([own; 32]));
-        tokio::time::advance(SECOND).await;
-        assert_eq!(node.deliver(Verdict::Delivered), expected, "the first node sends a trigger, and later a resolve");
     }
 }
 

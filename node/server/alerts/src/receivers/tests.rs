@@ -23,10 +23,3 @@ fn a_wrong_definition_names_its_field_and_quotes_nothing() {
         assert!(error.starts_with(expected) && !error.contains("s3cret"), "{expected}: {error}");
     }
 }
-
-#[test]
-fn a_row_of_an_earlier_kind_has_no_field_that_earlier_releases_refuse() {
-    let row = serde_json::to_value(receiver("r", Kind::Webhook)).unwrap();
-    let known = ["name", "kind", "url", "exact_url", "headers", "ca", "tenants", "matchers", "repeat"];
-    assert!(row.as_object().unwrap().keys().all(|field| known.contains(&field.as_str())), "{row}");
-}

@@ -1,6 +1,6 @@
 //! Writes the LogQL and the annotations of an alert that is given as a search with a condition.
 //!
-//! A saved rule has both forms. Nodes evaluate only its LogQL, so releases without sources can evaluate it too.
+//! A saved rule has both forms. Nodes evaluate only its LogQL.
 
 mod translate;
 

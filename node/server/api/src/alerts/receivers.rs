@@ -46,7 +46,7 @@ pub struct NewReceiver {
     pub matchers: Option<String>,
     /// The time after which a message is repeated while its alerts fire, such as `4h`.
     pub repeat: Option<String>,
-    /// The recipients of e-mails. Like the next two, it is left out unless it is set, because older releases refuse it.
+    /// The recipients of e-mails. Like the next two, it is left out unless it is set.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub to: Vec<String>,
     /// The sender of e-mails. The default is the user of `url`.

@@ -44,8 +44,7 @@ impl Tool for Fields {
         let title =
             format!("fields of the newest {SAMPLE_LINES} lines at most, with their types and numbers of values there");
         call.list(List::new(title, fields));
-        // Nodes of earlier releases lack this route.
-        let saved: Vec<SavedField> = call.read(LIST_PATH, &[], "").await.unwrap_or_default();
+        let saved: Vec<SavedField> = call.read(LIST_PATH, &[], "").await?;
         let saved = saved.iter().map(|it| format!("{} {}", name(&it.name), sentence(&it.selector)));
         call.list(List::new("saved fields, with the streams whose lines have them", saved));
         Ok(())

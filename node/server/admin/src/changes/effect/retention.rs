@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use logmesh_protocol::id::NodeId;
 use logmesh_protocol::mesh_settings::MeshSetting;
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::retention::{DEFAULT_NAME, Terms};
@@ -86,10 +85,6 @@ pub(super) async fn harm_of_confirmation(services: &Services, name: &str) -> Res
             rfc3339(Clock::timestamp())
         ));
     }
-    let seen = services.seen.borrow().clone();
-    let older = seen.view.peers.iter().filter(|(node, peer)| peer.live && seen.version_with(**node) < Some(6));
-    let name = |node: &NodeId| seen.called(*node);
-    harm.notes.extend(older.map(|(node, _)| format!("{} runs an older release, and still waits.", name(node))));
     harm.notes.push("Nothing can bring the deleted records back.".to_owned());
     Ok(harm)
 }
