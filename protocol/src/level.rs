@@ -6,8 +6,10 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 mod feature;
+mod forwarder;
 
 pub use self::feature::{Feature, FeatureOff};
+pub use self::forwarder::{OutdatedForwarder, check_forwarder};
 
 /// A level of the mesh. Its number is the first byte of messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

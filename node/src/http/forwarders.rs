@@ -19,6 +19,7 @@ use logmesh_intake::IntakeError;
 use logmesh_intake::forwarders::cluster::{Proved, is_pod_token};
 use logmesh_intake::forwarders::key::{Claims, Identity, Key, Keys};
 use logmesh_protocol::forwarding::Details;
+use logmesh_protocol::level::check_forwarder;
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::Clock;
@@ -63,7 +64,7 @@ pub(super) async fn report(State(app): State<SharedApp>, request: Request) -> Re
     if !batches.is_empty() {
         return Err(Refused::bad_request(format!("send batches to {}", forwarding::BATCHES_PATH)));
     }
-    apply(&app, &identity, &report, Clock::timestamp());
+    admit(&app, &identity, &report, Clock::timestamp())?;
     Ok(Json(answer(&app, &identity, &report, None).await))
 }
 
@@ -76,7 +77,7 @@ pub(super) async fn batches(State(app): State<SharedApp>, request: Request) -> R
     app.metrics.on_body(batches::PROTOCOL, body.len());
     let (report, packed) = forwarding::decode(&body).map_err(Refused::bad_request)?;
     let (packed, identity) = (packed.into_iter().map(|batch| body.slice_ref(batch)).collect(), turn.identity.clone());
-    apply(&app, &identity, &report, began);
+    admit(&app, &identity, &report, began)?;
     // A forwarder that hangs up must not escape its limits, so this runs to its end.
     let (own, stored) = (app.clone(), turn.store(report.clone(), packed, share));
     let taken = app.forwarders.confirmations.lock().issue(app.forwarders.clock.now());
@@ -209,13 +210,23 @@ async fn take_key(app: &App, parts: &Parts, key: &Key, claims: &Claims) -> Resul
     Err(unauthorized(app, parts, sentence))
 }
 
+/// Applies a report, and refuses an outdated forwarder. After a 409, all releases keep their batches, and try again.
+fn admit(app: &App, identity: &Identity, report: &Report, began: Timestamp) -> Result<(), Refused> {
+    let Err(outdated) = check_forwarder(&report.version) else {
+        apply(app, identity, report, began);
+        return Ok(());
+    };
+    apply(app, identity, &report.clone().refused(outdated.to_string(), began), began);
+    Err(Refused::new(StatusCode::CONFLICT, outdated.to_string()))
+}
+
 fn apply(app: &App, identity: &Identity, report: &Report, began: Timestamp) {
     app.forwarders.confirmations.lock().on_report(app.forwarders.clock.now(), report.taken);
     let mut roster = app.forwarders.roster.lock();
     roster.update(&identity.claims, Clock::timestamp(), |row| row.apply(report, began));
     roster.table.on_report(&identity.claims.id, report);
     drop(roster);
-    app.intake.on_matched_elsewhere(report.matched_rules.as_deref());
+    app.intake.on_matched_elsewhere(&report.matched_rules);
 }
 
 async fn answer(app: &App, identity: &Identity, report: &Report, receipt: Option<u64>) -> Answer {

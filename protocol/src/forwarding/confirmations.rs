@@ -179,7 +179,7 @@ mod tests {
             ("a member that was running", 50, Some(member(10, 40)), None),
             ("a member that is away", 50, None, None),
             ("an earlier mesh", 1, Some(member(10, 99)), None),
-            ("release 0.2.0", 50, Some(Confirmations::default()), Some(20)),
+            ("a member without spans", 50, Some(Confirmations::default()), Some(20)),
             ("an older disk", 50, Some(member(10, 99)), Some(10)),
             ("a newer disk", 50, Some(member(30, 99)), Some(20)),
         ] {

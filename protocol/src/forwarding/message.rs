@@ -16,8 +16,8 @@ use crate::time::{TimeRange, Timestamp};
 pub struct Report {
     /// The release of the forwarder.
     pub version: String,
-    /// Its wall clock. `None` from release 0.2.0, which does not keep refused records.
-    pub clock: Option<Timestamp>,
+    /// Its wall clock.
+    pub clock: Timestamp,
     /// Its starts, once the present one is saved.
     pub lineage: Option<Lineage>,
     /// The time up to which it has collected and sent everything.
@@ -52,8 +52,8 @@ pub struct Report {
     pub first_resent: Option<usize>,
     /// The digest of the terms that it knows.
     pub terms: String,
-    /// The ids of the rules that have recently dropped or sampled its records. `None` from an older release.
-    pub matched_rules: Option<Vec<String>>,
+    /// The ids of the rules that have recently dropped or sampled its records.
+    pub matched_rules: Vec<String>,
 }
 
 /// Asks for the fate of the receipts of one run of a member.
@@ -80,13 +80,11 @@ pub struct Reply {
     pub settled: u64,
     /// The indexes of the batches that must be sent again after a pause.
     pub later: SeqSet,
-    /// Number of refused records.
-    pub refused: u64,
-    /// `None` from release 0.2.0.
-    pub details: Option<Details>,
+    /// The rest.
+    pub details: Details,
 }
 
-/// The part of a [`Reply`] that release 0.2.0 lacks.
+/// The refusals, fates and orders in a [`Reply`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Details {
@@ -140,6 +138,27 @@ pub struct Resend {
     pub is_agreed: bool,
     /// The `at` of the order before, and the `since` for a forwarder that has missed it.
     pub(super) earlier: Option<(Timestamp, Timestamp)>,
+}
+
+impl Report {
+    /// Returns what a member notes of a report that it refuses because of `problem`. The result vouches for no record.
+    pub fn refused(self, problem: String, now: Timestamp) -> Self {
+        let Self { version, unsent_bytes, lost_batches, retention_seconds, matched_rules, .. } = self;
+        Self {
+            version,
+            clock: now,
+            oldest_unsent: Some(Timestamp::default()),
+            is_held_up: true,
+            unsent_bytes,
+            lost_batches,
+            lost: Some(TimeRange { start: Timestamp::default(), end: now }),
+            problems: [("release".to_owned(), problem)].into(),
+            retention_seconds,
+            may_repeat: true,
+            matched_rules,
+            ..Self::default()
+        }
+    }
 }
 
 impl Resend {

@@ -35,8 +35,6 @@ pub struct Outbox {
     started: Instant,
     is_start_saved: bool,
     may_repeat: bool,
-    /// Whether the last member runs release 0.2.0, which does not say which records it refuses.
-    is_member_older: bool,
     /// A moment is kept in both clocks, because the wall clock can jump either way.
     checkpoint: Checkpoint<Option<(Instant, Timestamp)>>,
     caught_up: Option<(Instant, Timestamp)>,
@@ -129,10 +127,6 @@ impl Outbox {
             }
             new.push((*id, due));
         }
-        // Otherwise, the other batches would count as refused too.
-        if let Some(alone) = refused.iter().find(|(_, seqs)| self.is_member_older && !seqs.is_empty()) {
-            return vec![alone.clone()];
-        }
         new.into_iter().rev().chain(backlog).chain(refused).chain(resent).filter(|(_, seqs)| !seqs.is_empty()).collect()
     }
 
@@ -216,7 +210,7 @@ impl Outbox {
         let vouched = stranded.flat_map(|receipt| receipt.batches.keys()).chain(returned.keys()).min();
         let refused = self.refused().0.into_keys().next();
         Report {
-            clock: Some(now.timestamp),
+            clock: now.timestamp,
             caught_up,
             oldest_unsent: [old, vouched, refused.as_ref()].into_iter().flatten().min().map(|id| id.window.start()),
             is_held_up: vouched.is_some() || refused.is_some(),

@@ -36,7 +36,7 @@ pub struct Row {
     pub unsent_bytes: u64,
     #[serde(skip_serializing_if = "is_default")]
     pub lost_batches: u64,
-    /// Number of refused records that a forwarder of release 0.2.0 has not kept.
+    /// Number of refused records that it has not kept. Only rows that began under release 0.2.0 count any.
     #[serde(skip_serializing_if = "is_default")]
     pub refused_records: u64,
     pub retention_seconds: u64,
@@ -163,11 +163,10 @@ impl Row {
         let plausible = |time: Timestamp| time.clamp(Timestamp::default(), now.max(Timestamp::default()));
         let is_plain = |letter: &char| letter.is_ascii_alphanumeric() || ".-+".contains(*letter);
         self.version = report.version.chars().filter(is_plain).take(VERSION_CHARS_MAX).collect();
-        let ahead = report.clock.map_or(Duration::ZERO, |clock| between(now, clock));
+        let ahead = between(now, report.clock);
         self.caught_up = report.caught_up.map(|time| time.saturating_sub(ahead)).or(self.caught_up).map(plausible);
         self.oldest_unsent = report.oldest_unsent.map(plausible);
-        let any_time = report.clock.is_none().then_some(TimeRange { start: Timestamp::MIN, end: now });
-        if let Some(lost) = report.lost.or(any_time).filter(|_| report.lost_batches > self.lost_batches) {
+        if let Some(lost) = report.lost.filter(|_| report.lost_batches > self.lost_batches) {
             let latest = now.saturating_add(ahead + DATED_AHEAD);
             self.note_loss(TimeRange { start: plausible(lost.start), end: lost.end.min(latest) });
         }
@@ -175,8 +174,8 @@ impl Row {
         (self.is_held_up, self.problems) = (report.is_held_up, fit_problems(&report.problems));
         (self.retention_seconds, self.resent) = (report.retention_seconds, report.resent.or(self.resent));
         (self.has_stopped, self.is_replaced) = (report.has_stopped, false);
-        if let Some((lineage, clock)) = report.lineage.zip(report.clock) {
-            self.sighting = Some(Sighting { lineage, clocks: [clock, now], contact: self.contact });
+        if let Some(lineage) = report.lineage {
+            self.sighting = Some(Sighting { lineage, clocks: [report.clock, now], contact: self.contact });
         }
     }
 
@@ -239,7 +238,7 @@ impl Row {
     /// Takes another version of the row. Returns whether this one has changed.
     pub(super) fn merge(&mut self, mut other: Self) -> bool {
         let before = (self.volume, self.refused_records, self.findings);
-        // Release 0.2.0 passes a row on without the fields that it does not know.
+        // A row that release 0.2.0 has saved lacks the fields that it did not know.
         let is_later = (other.contact, other.sighting.is_some()) > (self.contact, self.sighting.is_some());
         if is_later {
             std::mem::swap(self, &mut other);

@@ -79,7 +79,7 @@ impl Forwarders {
             return false;
         }
         let (now, id) = (world.hosts[&node(index)].now(world.nanos).timestamp, credential.to_string());
-        self.credentials[credential].was_ahead |= request.report.clock > Some(self.now);
+        self.credentials[credential].was_ahead |= request.report.clock > self.now;
         self.credentials[credential].has_stopped = request.report.has_stopped;
         self.has_skew |= now != self.now;
         let Member { roster, run, confirmations, .. } = self.members.entry(index).or_default();
@@ -173,13 +173,7 @@ impl Forwarders {
             fates: member.receipts.judge(replica, now.instant, &report.inquiries),
             ..member.roster.orders(&id, report, self.resend)
         };
-        Some(Reply {
-            run: member.receipts.run().to_owned(),
-            receipt,
-            settled,
-            details: Some(details),
-            ..Reply::default()
-        })
+        Some(Reply { run: member.receipts.run().to_owned(), receipt, settled, details, ..Reply::default() })
     }
 
     /// Lets each member ask two others for their changes, and then tidy and save its roster.

@@ -26,9 +26,7 @@ fn members(count: usize, settings: &[(&str, &str)]) -> Mesh {
 
 /// Creates an enrolment key, and returns it without certificates.
 fn create_key(admin: &Client, terms: &Value) -> String {
-    let reply = eventually(SHORT_TIMEOUT, "all members know forwarders", || {
-        Some(admin.post(KEYS_PATH, &[], terms.to_string().as_bytes()).unwrap()).filter(|reply| reply.status != 409)
-    });
+    let reply = admin.post(KEYS_PATH, &[], terms.to_string().as_bytes()).unwrap();
     assert_eq!(reply.status, 200, "{}", reply.text());
     reply.json()["key"].as_str().unwrap().split('.').next().unwrap().to_owned()
 }
@@ -79,7 +77,7 @@ fn now() -> Timestamp {
 }
 
 fn caught_up() -> Report {
-    Report { version: "1.2.3".to_owned(), caught_up: Some(now()), ..Report::default() }
+    Report { version: "1.2.3".to_owned(), clock: now(), caught_up: Some(now()), ..Report::default() }
 }
 
 /// Returns an uncompressed batch. Its lines have consecutive timestamps from `start`.

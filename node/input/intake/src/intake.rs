@@ -174,14 +174,13 @@ impl Intake {
         self.matches.recent(Clock::timestamp())
     }
 
-    /// Notes the rules that have matched on another host. `None` stands for an older release, which does not tell, so that each
-    /// rule that it knows may have matched.
-    pub fn on_matched_elsewhere(&self, ids: Option<&[String]>) {
-        if ids.is_some_and(<[_]>::is_empty) {
+    /// Notes the rules that have matched on another host.
+    pub fn on_matched_elsewhere(&self, ids: &[String]) {
+        if ids.is_empty() {
             return;
         }
         for rule in self.rules.dropping() {
-            if ids.map_or(!rule.definition.filters_or_samples(), |ids| ids.contains(&rule.id)) {
+            if ids.contains(&rule.id) {
                 self.matches.add(&rule.id, Clock::timestamp());
             }
         }

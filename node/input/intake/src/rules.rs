@@ -64,7 +64,7 @@ pub struct Definition {
     /// The labels that members will stamp on the records. Only the copy for a forwarder has them, and only if its filter tests one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stamps: Option<Vec<(String, String)>>,
-    /// The number of the [`Reading`], if the filter depends on one. `None` for the first. Release 0.2.0 ignores a rule that has it.
+    /// The number of the [`Reading`], if the filter depends on one. `None` for the first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reading: Option<u8>,
 }
@@ -124,8 +124,8 @@ impl Definition {
         serde_json::from_str(stored).is_ok_and(|stored| Self { reading: self.reading, ..stored }.expanded() == *self)
     }
 
-    /// Tells whether the rule has a filter or samples. Release 393e3fe ignores such a rule.
-    pub fn filters_or_samples(&self) -> bool {
+    /// Tells whether the rule has a filter or samples.
+    fn filters_or_samples(&self) -> bool {
         self.filter.is_some() || self.one_in.is_some()
     }
 
@@ -164,7 +164,7 @@ impl Definition {
         json.to_string()
     }
 
-    /// Replaces the preset `password` and its former regex by its regex. Release d5ca4a2 would ignore a rule with this preset.
+    /// Replaces the preset `password` and its former regex by its regex. Stored rules have this form.
     pub fn expanded(self) -> Self {
         match (&self.regex, self.preset) {
             (Some(regex), None) if *regex == *FORMER_PASSWORD => Self { regex: Some(PASSWORD.clone()), ..self },

@@ -1,5 +1,5 @@
 //! The part of the [protocol of forwarders](crate::forwarding) that is too large for reports: the counts of rules, and the
-//! positions at which a new installation of the host continues. Members of release 0.2.0 answer with a 404.
+//! positions at which a new installation of the host continues.
 
 use std::collections::BTreeMap;
 

@@ -74,7 +74,7 @@ pub struct Terms {
     pub report_every_millis: u64,
     /// Number of members that have a confirmed batch: one or two.
     pub copies: u8,
-    /// The longest time for which the mesh keeps records. Zero from release 0.2.0.
+    /// The longest time for which the mesh keeps records.
     pub retention_seconds: u64,
     /// Some members that accept forwarders, beginning with the one that answers.
     pub members: Vec<Contact>,
@@ -100,11 +100,11 @@ impl Terms {
 }
 
 impl Answer {
-    /// Takes out the part that concerns batches.
-    pub fn take_reply(&mut self) -> Reply {
-        let Self { receipt, settled, refused, .. } = *self;
+    /// Takes out the part that concerns batches. `None` if it does not say which records it refuses.
+    pub fn take_reply(&mut self) -> Option<Reply> {
+        let Self { receipt, settled, .. } = *self;
         let later = self.later.iter().filter(|at| **at < BATCHES_MAX).map(|at| *at as u32).collect();
-        Reply { run: self.run.clone(), receipt, settled, later, refused, details: self.details.take() }
+        Some(Reply { run: self.run.clone(), receipt, settled, later, details: self.details.take()? })
     }
 }
 

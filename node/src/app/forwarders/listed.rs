@@ -200,7 +200,7 @@ const CLASH: &str = "it has asked for the name of another host";
 const DOUBLED: &str = "another forwarder sends under the same name";
 const CLONED: &str = "it was cloned or rolled back, so several hosts may write as one. On each clone, delete forwarder.json \
     and enrol again. Then run";
-const NOT_RESENT: &str = "it has not begun to send its records again. Start it, upgrade it from 0.2.0, or run";
+const NOT_RESENT: &str = "it has not begun to send its records again. Start it, or run";
 /// Maximum difference between the clocks of a forwarder and its member that is no problem.
 const CLOCK_ERROR_MAX: Duration = Duration::from_secs(30);
 /// Maximum problems of forwarders in the status, and maximum notes.

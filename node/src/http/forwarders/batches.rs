@@ -100,12 +100,6 @@ impl Turn {
             };
             self.store_group(tenant, group, known, &mut outcome).await?;
         }
-        if report.clock.is_none() && outcome.adapt_to_older_forwarder() > 0 {
-            self.change_row(|row| {
-                row.refused_records = row.refused_records.saturating_add(outcome.refused);
-                row.note_loss(TimeRange { start: Timestamp::default(), end: Clock::timestamp() });
-            });
-        }
         Ok(outcome)
     }
 

@@ -11,15 +11,10 @@ use crate::time::{Instant, Now, TimeRange, Timestamp};
 impl Outbox {
     /// Applies the reply to a request with the batches `sent`. Returns whether it refuses one that was not refused before.
     pub fn handle_reply(&mut self, now: Now, sent: &[Sent], reply: &Reply) -> bool {
-        let unknown = Details { clock: now.timestamp, ..Details::default() };
-        let details = reply.details.as_ref().unwrap_or(&unknown);
-        if std::mem::replace(&mut self.is_member_older, reply.details.is_none()) && !self.is_member_older {
-            self.retry.0 = self.retry.0.min(Some(now.instant + RETRY_PAUSE_MAX));
-        }
-        let any = (self.is_member_older && reply.refused > 0).then_some(&Refusal::Whole);
+        let details = &reply.details;
         let (mut stored, mut taken, mut has_new_refusal) = (Batches::new(), Batches::new(), false);
         for (at, batch) in (0..).zip(sent).filter(|(at, _)| !reply.later.contains(*at)) {
-            let refusal = details.refusals.get(&at).or(any).filter(|_| !planted!(RefusedConfirmed));
+            let refusal = details.refusals.get(&at).filter(|_| !planted!(RefusedConfirmed));
             match refusal {
                 Some(refusal) => has_new_refusal |= self.on_refusal(now.instant, batch, refusal),
                 None => _ = taken.entry(batch.segment).or_default().insert(batch.seq),
@@ -112,9 +107,7 @@ impl Outbox {
         }
         if self.retry.0.is_none() {
             let longest = RETRY_PAUSE_MAX.max(Duration::from_secs(self.refused().1.bytes / RETRY_BYTES_PER_SECOND));
-            // An older member stores the other records of these batches again at each attempt.
-            let pause =
-                (2 * self.retry.1).clamp(RETRY_PAUSE_MIN, if self.is_member_older { Duration::MAX } else { longest });
+            let pause = (2 * self.retry.1).clamp(RETRY_PAUSE_MIN, longest);
             self.retry = (Some(now + pause), pause);
         }
         is_new
@@ -138,11 +131,10 @@ impl Outbox {
         let (own, void) = (Fate { run: String::new(), settled: reply.settled, valid: u64::MAX }, Fate::default());
         let (mut settled, mut invalid) = (Vec::new(), Vec::new());
         for receipt in std::mem::take(&mut self.common.receipts) {
-            let fate = match &reply.details {
+            let fate = match receipt.member {
                 _ if receipt.run == reply.run => Some(&own),
-                Some(details) if receipt.member.is_some() => details.fates.iter().find(|fate| fate.run == receipt.run),
-                // In release 0.2.0, only the run that has issued a receipt knows it.
-                Some(_) | None => Some(&void),
+                Some(_) => reply.details.fates.iter().find(|fate| fate.run == receipt.run),
+                None => Some(&void),
             };
             match fate {
                 Some(fate) if receipt.number <= fate.settled => settled.push(receipt.batches),

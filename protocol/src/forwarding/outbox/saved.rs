@@ -47,7 +47,7 @@ pub(super) struct Marks {
 /// Batches with records that only one member has.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Receipt {
-    /// `None` for release 0.2.0.
+    /// `None` in a saved receipt from a member of release 0.2.0. No other run knows it, so it is void.
     pub(super) member: Option<NodeId>,
     pub(super) run: String,
     pub(super) number: u64,

@@ -16,7 +16,7 @@ fn holdings(ends: &[(u32, u32)]) -> Holdings {
 }
 
 fn reply(run: &str, receipt: Option<u64>, settled: u64) -> Reply {
-    let details = Some(Details { member: Some(id(0).origin()), ..Details::default() });
+    let details = Details { member: Some(id(0).origin()), ..Details::default() };
     Reply { run: run.to_owned(), receipt, settled, details, ..Reply::default() }
 }
 
@@ -32,7 +32,7 @@ fn restarted(outbox: &Outbox, ends: &[(u32, u32)]) -> Outbox {
 #[test]
 fn a_receipt_outlives_a_restart_until_it_is_settled_or_void() {
     let judged = |settled, valid| Reply {
-        details: Some(Details { fates: vec![Fate { run: "1".to_owned(), settled, valid }], ..Details::default() }),
+        details: Details { fates: vec![Fate { run: "1".to_owned(), settled, valid }], ..Details::default() },
         ..reply("2", None, 9)
     };
     for (next, expected) in [
@@ -42,7 +42,6 @@ fn a_receipt_outlives_a_restart_until_it_is_settled_or_void() {
         (judged(6, 7), (0, 3, false)),
         (judged(7, 7), (0, 0, false)),
         (judged(6, 6), (3, 3, true)),
-        (Reply { details: None, ..reply("2", None, 7) }, (3, 3, true)),
     ] {
         let mut outbox = Outbox::new(&BTreeMap::new(), holdings(&[(1, 3)]));
         send(&mut outbox, 1, 0..3, &reply("1", Some(7), 0));
@@ -51,6 +50,15 @@ fn a_receipt_outlives_a_restart_until_it_is_settled_or_void() {
         let is_held_up = outbox.state(Now::default()).is_held_up;
         assert_eq!((outbox.unsent().1.batches, outbox.unconfirmed().1.batches, is_held_up), expected, "{next:?}");
     }
+}
+
+#[test]
+fn the_batches_of_a_saved_receipt_without_a_member_are_sent_again() {
+    let mut outbox = Outbox::new(&BTreeMap::new(), holdings(&[(1, 3)]));
+    send(&mut outbox, 1, 0..3, &Reply { details: Details::default(), ..reply("1", Some(7), 0) });
+    outbox = restarted(&outbox, &[(1, 3)]);
+    send(&mut outbox, 1, 0..0, &reply("2", None, 7));
+    assert_eq!(outbox.unsent().1.batches, 3);
 }
 
 #[test]
@@ -69,7 +77,7 @@ fn only_the_refused_records_of_a_batch_are_sent_again() {
     let mut outbox = Outbox::new(&BTreeMap::new(), holdings(&[(1, 1)]));
     for (refused, rest) in [(vec![2, 5, 6], vec![2, 5, 6]), (vec![0, 2], vec![2, 6])] {
         let mut reply = reply("1", Some(1), 0);
-        reply.details.as_mut().unwrap().refusals.insert(0, Refusal::Records(refused.into_iter().collect()));
+        reply.details.refusals.insert(0, Refusal::Records(refused.into_iter().collect()));
         send(&mut outbox, 1, 0..1, &reply);
         assert_eq!(outbox.due(), []);
         outbox = restarted(&outbox, &[(1, 1)]);
@@ -104,26 +112,13 @@ fn only_confirmed_segments_are_surplus_and_only_unsent_batches_are_lost() {
 }
 
 #[test]
-fn an_older_member_gets_refused_hours_alone() {
-    let (mut outbox, older) = (Outbox::new(&BTreeMap::new(), holdings(&[(1, 1), (2, 1), (3, 1)])), Reply::default());
-    let sent = [1, 2].map(|hour| outbox.to_send(id(hour), 0));
-    outbox.handle_reply(Now::default(), &sent, &Reply { refused: 1, ..older.clone() });
-    outbox.retry_refused();
-    for (hour, refused) in [(1, 1), (2, 0), (3, 0)] {
-        assert_eq!(outbox.due(), [(id(hour), SeqSet::from_range(0..1))]);
-        send(&mut outbox, hour, 0..1, &Reply { refused, ..older.clone() });
-    }
-    assert_eq!(outbox.unconfirmed().1.batches, 1);
-}
-
-#[test]
 fn an_order_includes_the_one_that_a_forwarder_has_missed() {
     let first = Resend::new(Window(0).start(), Window(5).start(), None).agreed();
     let second = Resend::new(Window(6).start(), Window(7).start(), Some(first)).agreed();
     for (orders, unsent) in [(&[first, second][..], 0), (&[second], 1)] {
         let mut outbox = Outbox::new(&BTreeMap::new(), holdings(&[(1, 1)]));
         for order in orders {
-            let details = Some(Details { resend: Some(*order), ..Details::default() });
+            let details = Details { resend: Some(*order), ..Details::default() };
             send(&mut outbox, 1, 0..1, &Reply { details, ..Reply::default() });
         }
         assert_eq!(outbox.unsent().1.batches, unsent);
@@ -133,8 +128,8 @@ fn an_order_includes_the_one_that_a_forwarder_has_missed() {
 #[test]
 fn a_refusal_is_new_although_the_same_reply_ends_another() {
     let mut outbox = Outbox::new(&BTreeMap::new(), holdings(&[(1, 2)]));
-    let details = Some(Details { refusals: [(0, Refusal::Whole)].into(), ..Details::default() });
-    let refuses_first = Reply { details, refused: 1, ..Reply::default() };
+    let details = Details { refusals: [(0, Refusal::Whole)].into(), ..Details::default() };
+    let refuses_first = Reply { details, ..Reply::default() };
     for (seqs, is_new) in [(&[0][..], true), (&[0], false), (&[1, 0], true)] {
         let sent = Vec::from_iter(seqs.iter().map(|seq| outbox.to_send(id(1), *seq)));
         assert_eq!(outbox.handle_reply(Now::default(), &sent, &refuses_first), is_new, "{seqs:?}");

@@ -301,8 +301,8 @@ fn a_kill_and_a_new_redaction_repeat_no_line() {
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
-fn forwarders_and_members_work_with_those_of_release_be52001() {
-    let (old, _turn) = (release_binary("be52001"), Weight::Light.turn());
+fn forwarders_and_members_work_with_those_of_the_previous_release() {
+    let (old, _turn) = (release_binary("e9e14750"), Weight::Light.turn());
     for is_member_old in [false, true] {
         let with_release = |plan: NodePlan, is_old: bool| NodePlan { binary: is_old.then(|| old.clone()), ..plan };
         let mesh = Mesh::start_changed(2, &[], |_, plan| *plan = with_release(accepting(plan.clone()), is_member_old));
@@ -321,4 +321,20 @@ fn forwarders_and_members_work_with_those_of_release_be52001() {
         wait_confirmed(&web);
         wait_stored(&mesh.client(0), 51);
     }
+}
+
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
+fn a_refused_forwarder_of_release_be52001_delivers_its_backlog_after_its_upgrade() {
+    let (old, _turn) = (release_binary("be52001"), Weight::Light.turn());
+    let mesh = members(1);
+    let mut web =
+        NodePlan { binary: Some(old), ..forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))) }.start();
+    web.wait_ready();
+    let records = push_new_records(&web, 50);
+    wait_problem(&web, "upgrade this one");
+    assert_eq!(count(&mesh.client(0), APP), 0);
+    web.kill9();
+    let _upgraded = start_forwarder(NodePlan { binary: None, ..web.plan.clone() });
+    assert_arrive_once(&mesh.client(0), APP, &records);
 }

@@ -7,6 +7,37 @@ use crate::harness::webhook::Webhook;
 use crate::harness::{LONG_TIMEOUT, Weight, count, find_all, run_logmesh};
 
 #[test]
+fn an_outdated_forwarder_is_refused_named_and_missed_until_its_upgrade() {
+    let _turn = Weight::Light.turn();
+    let mesh = members(2, &[]);
+    let (admin, other) = (mesh.client(0), mesh.client(1));
+    let web = Imitation::enrol(&admin, &create_key(&admin, &json!({})), "web");
+    let (before, sent) = (now(), batch("default", &[("app", "a")], &["one"]));
+    // The fields of a report of 0.2.0.
+    let old = json!({ "version": "0.2.0", "caught_up": now(), "has_stopped": true, "matched_rules": [] }).to_string();
+    let framed = |part: &[u8]| [&(part.len() as u32).to_le_bytes(), part].concat();
+    let report = framed(old.as_bytes());
+    for (path, body) in [(REPORT_PATH, report.clone()), (BATCHES_PATH, [report, framed(&sent)].concat())] {
+        let reply = web.member.post(path, &[], &body).unwrap();
+        assert_eq!((reply.status, reply.text().contains("upgrade this one")), (409, true), "{}", reply.text());
+    }
+    let problems = || other.json("/logmesh/v1/status")["forwarders"]["problems"].to_string();
+    eventually(SHORT_TIMEOUT, "web is named and missed", || {
+        let is_named = problems().contains("forwarder web: members serve only forwarders of release 0.3.0");
+        (is_named && ask(&other, ALL, before, "").header(HEADER) == Some("late")).then_some(())
+    });
+    assert_eq!((count(&other, ALL), ask(&other, ALL, before, "forwarders").status), (0, 503));
+    assert_eq!(listed(&other, "web")["version"], "0.2.0");
+
+    accepted(&web.send(&[sent]));
+    eventually(SHORT_TIMEOUT, "web has arrived", || {
+        web.report(&Report { version: "0.3.0".to_owned(), ..caught_up() });
+        (ask(&other, ALL, before, "forwarders").status == 200 && !problems().contains("upgrade")).then_some(())
+    });
+    assert_eq!(count(&other, ALL), 1);
+}
+
+#[test]
 fn an_answer_names_the_forwarders_that_are_late_for_it() {
     let _turn = Weight::Light.turn();
     let mut mesh = members(2, &[]);

@@ -317,7 +317,7 @@ mod tests {
             (130, None, false, 130, State::Late),
             (140, Some(140), true, 700, State::Stopped),
         ] {
-            let report = Report { caught_up: caught_up.map(at), has_stopped, ..Report::default() };
+            let report = Report { clock: at(contact), caught_up: caught_up.map(at), has_stopped, ..Report::default() };
             roster.update(&claims, at(contact), |row| row.apply(&report, at(contact)));
             roster.tidy(&keys(&[&key]), at(now), at(now));
             assert_eq!(

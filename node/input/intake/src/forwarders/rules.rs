@@ -11,7 +11,7 @@ use super::key::Identity;
 use crate::rules::{COPY_SUFFIX, Definition, PREFIX, is_secret};
 
 /// Returns the rules of a forwarder by name. Leaves out secret ones, and those for which `has_erased_text` holds. A filter
-/// that tests a stamped label comes with the stamps. Release 0.2.0 ignores such a rule, and leaves it to members.
+/// that tests a stamped label comes with the stamps.
 pub fn for_host(
     table: &PolicyTable,
     identity: &Identity,

@@ -150,10 +150,6 @@ impl Depositor {
             outcome = self.send(&shared.deposits, &member, is_final).await?;
         }
         if let Err(failed) = outcome {
-            if failed.status == Some(404) {
-                // The member runs release 0.2.0.
-                (self.counts, *shared.deposits.asked.lock()) = (None, None);
-            }
             self.failures = DOUBLINGS_MAX.min(self.failures + 1);
             return Some(failed.retry_after.max(PAUSE_MIN * (1 << self.failures)));
         }

@@ -299,7 +299,10 @@ impl Sender {
 
     fn on_answer(&mut self, request: &Request, mut answer: Answer) {
         let (now, member) = (Instant::now(), self.session.route.member().to_owned());
-        let (reply, was_held_up) = (answer.take_reply(), self.outbox.state(self.clock.now()).is_held_up);
+        let Some(reply) = answer.take_reply() else {
+            return self.on_failure(request, &Failed::new("its answer lacks the details; upgrade the members first"));
+        };
+        let was_held_up = self.outbox.state(self.clock.now()).is_held_up;
         let later = request.batches(|at| reply.later.contains(at));
         let reason = plain(answer.reason.as_deref().unwrap_or_default());
         if !later.is_empty() {

@@ -32,9 +32,7 @@ pub enum IntakeError {
     #[error("this node has left the mesh; send this to another node")]
     Left,
     /// The node has left the mesh, and no other node has taken the records.
-    #[error(
-        "this node has left the mesh, and no other node takes its lines; they are away, full or of an older release"
-    )]
+    #[error("this node has left the mesh, and no other node takes its lines; they are away or full")]
     NotRelayed,
     /// The node is stopping or leaving.
     #[error("this node is stopping; send this to another node")]

@@ -1,7 +1,6 @@
 //! The pattern of the preset `password`.
 //!
-//! A name can appear only once in a regex, so each form of a value has a group of its own. Release d5ca4a2 knows only the
-//! group `secret`, and replaces the whole match of the other forms, including the name of the field.
+//! A name can appear only once in a regex, so each form of a value has a group of its own.
 
 use std::sync::LazyLock;
 

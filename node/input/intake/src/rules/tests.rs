@@ -42,14 +42,6 @@ fn invalid_rules_are_refused() {
 }
 
 #[test]
-fn a_rule_without_new_fields_has_only_those_that_older_forwarders_know() {
-    let sent = json!(rule(json!({"action": "drop", "regex": "a"})).unwrap().definition);
-    let mut fields = Vec::from_iter(sent.as_object().unwrap().keys());
-    fields.sort();
-    assert_eq!(fields, ["action", "preset", "regex", "replacement", "selector", "tenant"]);
-}
-
-#[test]
 fn a_filter_drops_a_record_only_if_it_is_certain() {
     let (forwarded, unknown) = ((ID_LABEL, "1"), ("unknown_labels", "namespace"));
     for (field, text, (name, value), line, is_dropped) in [

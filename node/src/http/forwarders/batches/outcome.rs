@@ -15,12 +15,10 @@ pub(in crate::http) struct Outcome {
     /// Whether some may be stored only on this member so far.
     pub(in crate::http) has_one_copy: bool,
     /// Number of refused records.
-    pub(super) refused: u64,
+    refused: u64,
     taken: u64,
     expired: u64,
     refusals: BTreeMap<u32, Refusal>,
-    /// The indexes of the batches that time will let in, and their refused records.
-    early: Vec<(usize, u64)>,
     causes: BTreeMap<String, String>,
     later: Vec<usize>,
     retry_after: Duration,
@@ -60,7 +58,6 @@ impl Outcome {
                 whole.push(part.hash);
                 continue;
             };
-            self.early.extend(rejected.untimely.has_future.then_some((part.index, count)));
             self.reason.get_or_insert_with(|| rejected.first.join("; "));
             let limits = Vec::from_iter(rejected.limits.clone()).join(", ");
             self.add(
@@ -89,15 +86,6 @@ impl Outcome {
         (self.retry_after, self.reason) = (self.retry_after.max(pause), Some(reason));
     }
 
-    /// Puts off the records that are dated ahead, because release 0.2.0 gives up refused ones. Returns the number of the others.
-    pub(super) fn adapt_to_older_forwarder(&mut self) -> u64 {
-        for (index, records) in self.early.drain(..) {
-            self.later.push(index);
-            (self.refused, self.retry_after) = (self.refused - records, self.retry_after.max(EARLY_PAUSE));
-        }
-        self.refused
-    }
-
     /// Completes an answer.
     pub(in crate::http) fn add_to(self, answer: Answer, time: Option<Timestamp>) -> Answer {
         let Self { refused, expired, taken, refusals, causes, later, retry_after, reason, .. } = self;
@@ -112,6 +100,3 @@ impl Outcome {
         self.causes.insert(part.tenant.clone(), cause);
     }
 }
-
-/// How long a forwarder of release 0.2.0 waits with records that are dated ahead.
-const EARLY_PAUSE: Duration = Duration::from_secs(10);

@@ -38,9 +38,8 @@ impl Sender {
         let held = (self.held.batches > 0 && self.session.terms().is_none()).then(|| HOLDS_RECORDS.to_owned());
         let ((refused, refused_amount), (lost_batches, lost)) = (self.outbox.refused(), self.outbox.lost());
         let (share, pinned) = (self.parts.shared.disk_max / 2, self.outbox.pinned_bytes());
-        // A member of release 0.2.0 does not name the tenants, so all of them must wait.
-        let counted = if self.causes.is_empty() && !self.refusal.is_empty() { pinned } else { pinned.min(share) };
-        let is_full = amount.bytes.saturating_sub(refused_amount.bytes) + counted >= self.parts.shared.disk_max;
+        let is_full =
+            amount.bytes.saturating_sub(refused_amount.bytes) + pinned.min(share) >= self.parts.shared.disk_max;
         let lost =
             lost.map(|it| format!("records from before {} are neither here nor on members", to_the_second(it.end)));
         let status = hosts::Forwarding {
@@ -101,7 +100,7 @@ impl Sender {
             problems: fit_problems(&problems),
             retention_seconds: self.parts.settings.current().retention.as_secs(),
             terms: self.session.terms().map(|terms| terms.digest.clone()).unwrap_or_default(),
-            matched_rules: Some(shared.matches.recent(now.timestamp)),
+            matched_rules: shared.matches.recent(now.timestamp),
             ..report
         }
     }
