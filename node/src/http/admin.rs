@@ -235,20 +235,20 @@ impl App {
 
     fn refresh_counters(&self) {
         let seen = self.seen.borrow().clone();
-        self.metrics.old_names.members_live.set(seen.view.peers.values().filter(|peer| peer.live).count() as i64);
+        self.metrics.members_live.set(seen.view.peers.values().filter(|peer| peer.live).count() as i64);
         self.metrics.tail_followers.set(self.feed.followers() as i64);
         let refused =
             |settings| seen.refused.values().filter(|why| matches!(why, PeerRefusal::Settings(_)) == settings).count();
         self.metrics.refused_settings.set(refused(true) as i64);
         self.metrics.refused_versions.set(refused(false) as i64);
-        set_counter(&self.metrics.old_names.gossip_refused, self.gossip.counters().refused);
+        set_counter(&self.metrics.gossip_refused, self.gossip.counters().refused);
         let net = self.net.counters();
-        set_counter(&self.metrics.old_names.net_refused, net.connections_refused + net.handshakes_failed);
-        set_counter(&self.metrics.old_names.frames_bytes_out, net.peers.values().map(|peer| peer.bytes_out).sum());
-        set_counter(&self.metrics.old_names.frames_bytes_in, net.peers.values().map(|peer| peer.bytes_in).sum());
+        set_counter(&self.metrics.net_refused, net.connections_refused + net.handshakes_failed);
+        set_counter(&self.metrics.frames_bytes_out, net.peers.values().map(|peer| peer.bytes_out).sum());
+        set_counter(&self.metrics.frames_bytes_in, net.peers.values().map(|peer| peer.bytes_in).sum());
         let local = &self.queries.coordinator.local;
         self.metrics.scans_running.set(number(local.running()));
-        set_counter(&self.metrics.old_names.scans_cancelled, local.cancelled());
+        set_counter(&self.metrics.scans_cancelled, local.cancelled());
         let disk = self.store.disk();
         self.metrics.disk_free_bytes.set(number(disk.free_bytes));
         self.metrics.disk_writable.set(i64::from(disk.state == DiskState::Writable));

@@ -1,11 +1,12 @@
-//! What a release stored still opens, and programs written against it still work.
+//! What any release stored still opens, and programs written against the last one still work.
 //!
 //! Each directory in `tests/releases/` was recorded from the binary of one release, and never changes:
 //!
 //! - `data.tar.gz`: a data directory, and an archive, a backup, applied files and a forwarder with unsent records if the
 //!   release has them. Its keys and tokens protect nothing else.
 //! - `answers.txt`: calls, each with the answer that the release gave about this data.
-//! - `interface.txt`: calls, each with the commands, flags, settings, methods, fields or metrics in its answer.
+//! - `interface.txt`: calls, each with the commands, flags, settings, methods, fields or metrics in its answer. Only the last
+//!   release keeps it.
 //! - `settings.toml`: a configuration file with all settings.
 //!
 //! `make record-release RELEASE=COMMIT` adds a directory. The tests need no old binary.
@@ -31,9 +32,9 @@ fn the_data_of_every_release_gives_the_same_answers() {
 }
 
 #[test]
-fn the_interface_of_every_release_still_exists() {
+fn the_interface_of_the_last_release_still_exists() {
     let _turn = Weight::Alone.turn();
-    releases().iter().for_each(|release| check_interface(release));
+    check_interface(&directory().join(RELEASES[RELEASES.len() - 1]));
 }
 
 /// Without `LOGMESH_TEST_RELEASE`, records the binary under test into a temporary directory, which tests the recorder.
@@ -74,7 +75,8 @@ fn check_interface(release: &Path) {
     let mut session = Session::open(&binary(), release);
     session.widen();
     let (mut lacking, mut first_miss) = (Vec::new(), None);
-    for (call, expected) in read_calls(&release.join("interface.txt")) {
+    for (call, mut expected) in read_calls(&release.join("interface.txt")) {
+        expected.retain(|fact| !REMOVED.contains(&fact.as_str()));
         let missing = eventually(LONG_TIMEOUT, &call, || {
             let outcome = session.call(&call).unwrap_or_else(|| panic!("{call}: no earlier answer had its variable"));
             let missing = facts::missing(&expected, &facts::of(&call, &outcome));
@@ -91,7 +93,7 @@ fn check_interface(release: &Path) {
 fn releases() -> Vec<PathBuf> {
     let entries = fs::read_dir(directory()).unwrap().map(|entry| entry.unwrap().path());
     let releases: Vec<PathBuf> = entries.filter(|path| path.is_dir()).collect();
-    for known in ["d39dcb6", "d5ca4a2", "393e3fe", "be52001", "e9e14750"] {
+    for known in RELEASES {
         assert!(releases.contains(&directory().join(known)), "the sample of {known} is missing");
     }
     releases
@@ -113,3 +115,14 @@ fn read_calls(path: &Path) -> Vec<(String, Vec<String>)> {
 fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/releases")
 }
+
+/// The commits of all releases, the oldest first.
+const RELEASES: [&str; 5] = ["d39dcb6", "d5ca4a2", "393e3fe", "be52001", "e9e14750"];
+/// The facts of the last release that this one has removed. The changelog has an upgrade step for each.
+const REMOVED: &[&str] = &[
+    "metric logmesh_frames_bytes_in",
+    "metric logmesh_frames_bytes_out",
+    "metric logmesh_gossip_refused",
+    "metric logmesh_net_refused",
+    "metric logmesh_scans_cancelled",
+];

@@ -11,7 +11,6 @@ mod jobs;
 mod latencies;
 mod limits;
 mod listeners;
-mod old_names;
 mod receivers;
 mod retention;
 
@@ -36,7 +35,6 @@ use self::health::Health;
 use self::latencies::Latencies;
 use self::limits::LimitCounters;
 use self::listeners::Listeners;
-use self::old_names::OldNames;
 pub use self::receivers::DeliveryCounters;
 use self::retention::RetentionMetrics;
 
@@ -56,7 +54,6 @@ pub struct Metrics {
     pub listeners: Listeners,
     pub latencies: Latencies,
     pub limits: LimitCounters,
-    pub old_names: OldNames,
     bodies_bytes: Family<ByProtocol, Counter>,
     records: Family<ByProtocol, Counter>,
     lines_bytes: Family<ByProtocol, Counter>,
@@ -93,6 +90,12 @@ pub struct Metrics {
     pub connections_closed: Counter,
     pub scans_running: Gauge,
     pub malformed_frames: Counter,
+    pub members_live: Gauge,
+    pub gossip_refused: Counter,
+    pub net_refused: Counter,
+    pub frames_bytes_out: Counter,
+    pub frames_bytes_in: Counter,
+    pub scans_cancelled: Counter,
     pub tails: Gauge,
     pub tail_followers: Gauge,
     pub tails_refused: Counter,
@@ -148,7 +151,6 @@ impl Metrics {
             listeners: Listeners::register(&mut registry),
             latencies: Latencies::register(&mut registry),
             limits: LimitCounters::register(&mut registry),
-            old_names: OldNames::register(&mut registry),
             registry,
             bodies_bytes: Family::default(),
             records: Family::default(),
@@ -182,6 +184,12 @@ impl Metrics {
             connections_closed: Counter::default(),
             scans_running: Gauge::default(),
             malformed_frames: Counter::default(),
+            members_live: Gauge::default(),
+            gossip_refused: Counter::default(),
+            net_refused: Counter::default(),
+            frames_bytes_out: Counter::default(),
+            frames_bytes_in: Counter::default(),
+            scans_cancelled: Counter::default(),
             tails: Gauge::default(),
             tail_followers: Gauge::default(),
             tails_refused: Counter::default(),
@@ -224,6 +232,16 @@ impl Metrics {
         registry.register("dropped_segments", "Segments dropped", self.dropped_segments.clone());
         registry.register("departures", "Members that departed", self.departures.clone());
         registry.register("frames_bytes", "Bytes queued for members, by kind", self.frames_bytes.clone());
+        registry.register("members_live", "Other members that are live", self.members_live.clone());
+        let refused = "Connections on the mesh port that were refused or closed because of what they sent";
+        for (name, help, counter) in [
+            ("gossip_refused", "Gossip datagrams that could not be decrypted", &self.gossip_refused),
+            ("net_refused", refused, &self.net_refused),
+            ("frames_bytes_out", "Bytes of frames sent to members", &self.frames_bytes_out),
+            ("frames_bytes_in", "Bytes of frames received from members", &self.frames_bytes_in),
+        ] {
+            registry.register(name, help, counter.clone());
+        }
         registry.register("malformed_frames", "Malformed frames from members", self.malformed_frames.clone());
         registry.register(
             "peers_refused_settings",
@@ -261,6 +279,8 @@ impl Metrics {
         let closed = "Idle client connections closed in favour of new ones";
         registry.register("http_connections_closed", closed, self.connections_closed.clone());
         registry.register("scans_running", "Scans of this node's data in progress", self.scans_running.clone());
+        let cancelled = "Scans that were cancelled because the client had disconnected";
+        registry.register("scans_cancelled", cancelled, self.scans_cancelled.clone());
         registry.register("disk_free_bytes", "Free bytes of the data directory's disk", self.disk_free_bytes.clone());
         let writable = "1 if the node can store records, 0 if its disk is full or fails";
         registry.register("disk_writable", writable, self.disk_writable.clone());

@@ -20,7 +20,7 @@ pub(super) fn record(binary: &Path, release: &Path) {
     fs::write(release.join("settings.toml"), all_settings(binary)).unwrap();
     let questions = write_sample(binary, release);
     fs::write(release.join("answers.txt"), ask(Session::open(binary, release), &questions)).unwrap();
-    fs::write(release.join("interface.txt"), interface(Session::open(binary, release), release)).unwrap();
+    fs::write(release.join("interface.txt"), interface(Session::open(binary, release))).unwrap();
 }
 
 /// Returns the reference file without its comments, and with each setting in effect.
@@ -150,9 +150,9 @@ fn ask(mut session: Session, questions: &[String]) -> String {
     text
 }
 
-fn interface(mut session: Session, release: &Path) -> String {
+fn interface(mut session: Session) -> String {
     session.widen();
-    let calls = [commands(&mut session, "logmesh"), routes(&mut session, release), script("calls.txt")].concat();
+    let calls = [commands(&mut session, "logmesh"), routes(&mut session), script("calls.txt")].concat();
     let mut text = HEADING.to_owned();
     for call in calls {
         if let Some(outcome) = supported(&mut session, &call) {
@@ -174,12 +174,9 @@ fn commands(session: &mut Session, command: &str) -> Vec<String> {
     calls
 }
 
-/// Returns calls that ask each route for its methods. Release d39dcb6 cannot list its routes, so it is asked for those
-/// of the binary under test.
-fn routes(session: &mut Session, release: &Path) -> Vec<String> {
-    let call = "GET /logmesh/v1/routes";
-    let listed = supported(session, call).or_else(|| Session::open(&crate::harness::binary(), release).call(call));
-    let routes: Vec<Value> = serde_json::from_str(&listed.unwrap().text).unwrap();
+/// Returns calls that ask each route for its methods.
+fn routes(session: &mut Session) -> Vec<String> {
+    let routes: Vec<Value> = serde_json::from_str(&session.call("GET /logmesh/v1/routes").unwrap().text).unwrap();
     routes.iter().map(|route| format!("TRACE {}", route["path"].as_str().unwrap().replace(['{', '}'], ""))).collect()
 }
 
