@@ -8,12 +8,12 @@ use std::time::Duration;
 use logmesh_protocol::config::Config;
 use logmesh_protocol::id::{BatchId, Boot, JournalId, NodeId};
 use logmesh_protocol::ledger::LedgerEntry;
+use logmesh_protocol::level::Level;
 use logmesh_protocol::message::{self, Message};
 use logmesh_protocol::replica::{Announcement, Input, Output, Peer, Recovered, RecoveredSegment, Replica, StoredBatch};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{Instant, Now, Timestamp};
-use logmesh_protocol::version::Versions;
 
 fn main() {
     for asker in 0..2 {
@@ -110,7 +110,7 @@ fn pump(nodes: &mut [Node; 2], at: usize, now: u64, found: &mut Found) -> bool {
         worked = true;
         match output {
             Output::Send { to, message } if to == node(1 - at) => {
-                found.said += message::encode(Versions::PRESENT.most(), &message).expect("the newest version").len();
+                found.said += message::encode(Level::PRESENT, &message).len();
                 if matches!(message, Message::Want { .. }) || found.fetched == 0 {
                     found.found = found.said;
                 }

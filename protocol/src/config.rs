@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use crate::level::Levels;
 use crate::message::{SEGMENTS_MAX, WINDOWS_MAX};
-use crate::version::Versions;
 
 /// The settings that a [`Replica`](crate::replica::Replica) gets at its start.
 #[derive(Clone, Debug)]
@@ -81,8 +81,12 @@ pub struct Config {
     pub mechanisms: Mechanisms,
     /// How much a node asks of its peers at a time. Only the simulator changes this.
     pub pages: Pages,
-    /// The message versions that this node speaks. Only the simulator changes them.
-    pub versions: Versions,
+    /// The levels that this release knows. Only the simulator changes them.
+    pub levels: Levels,
+    /// How long all members must have announced the next level before this node rises to it.
+    pub rise_after: Duration,
+    /// Whether this node has seeds, and has never heard of another node.
+    pub seeks_mesh: bool,
 }
 
 /// The largest [`Config::repair_bytes_per_second`], and its default.
@@ -179,7 +183,10 @@ impl Default for Config {
             weight: 1,
             mechanisms: Mechanisms::default(),
             pages: Pages::default(),
-            versions: Versions::PRESENT,
+            levels: Levels::KNOWN,
+            // A guess: time to notice a fault of a new release, and to go back.
+            rise_after: Duration::from_hours(1),
+            seeks_mesh: false,
         }
     }
 }

@@ -75,8 +75,6 @@ pub enum Output {
     Overdue(TurnId),
 }
 
-/// The first message version with duties. Nodes of older releases are never candidates.
-pub const VERSION: u8 = 6;
 /// Maximum number of duties. Further ones are ignored.
 pub const DUTIES_MAX: usize = 10_000;
 /// Maximum size of a key. Duties with longer keys are ignored.

@@ -1,6 +1,6 @@
 //! The content of one frame between two nodes: a message, batches or an extent. The bytes of batches and extents
 //! follow the header separately, so that they are neither copied nor decoded on their way. The envelope is the same
-//! in all message versions, except that duties need version 6.
+//! at all levels.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

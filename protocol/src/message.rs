@@ -23,12 +23,12 @@ use serde::{Deserialize, Serialize};
 use crate::codec::{self, DecodeError};
 use crate::deletion::Deletion;
 use crate::id::{Boot, NodeId};
+use crate::level;
 use crate::member::MemberRow;
 use crate::merkle::Path;
 use crate::policy::PolicyRow;
 use crate::segment::{ExtentId, SegmentId};
 use crate::seq_set::SeqSet;
-use crate::version::Versions;
 
 mod ascending;
 mod compact;
@@ -54,7 +54,7 @@ pub enum Message {
     Members {
         /// The digest of the whole table.
         digest: [u8; 16],
-        /// All its rows. Since version 6, a sender that expects the receiver to have the same table sends none.
+        /// All its rows. A sender that expects the receiver to have the same table sends none.
         rows: Vec<MemberRow>,
         /// Whether this message is the answer to a `Members` message. If so, the receiver does not answer it.
         answer: bool,
@@ -167,28 +167,26 @@ pub enum Message {
         /// The digest of the whole table.
         digest: [u8; 16],
     },
-    /// The receiver has requested these batches, but the sender does not hold them or cannot read them. Exists since
-    /// version 4.
+    /// The receiver has requested these batches, but the sender does not hold them or cannot read them.
     Unavailable {
         /// The segment.
         segment: SegmentId,
         /// The batches.
         seqs: SeqSet,
     },
-    /// Rows of the sender's table of policies. Exists since version 5.
+    /// Rows of the sender's table of policies.
     Policies {
         /// The rows.
         rows: Vec<PolicyRow>,
     },
-    /// The sender requests the shards of the table of policies that differ from its own. Exists since version 5.
+    /// The sender requests the shards of the table of policies that differ from its own.
     PolicyDigests {
         /// The digest of each shard.
         digests: Vec<[u8; 16]>,
         /// Whether the receiver should also answer with its own digests.
         asks: bool,
     },
-    /// Accompanies a comparison that has found differences, so that the receiver can tell how much it lacks. Exists since
-    /// version 7.
+    /// Accompanies a comparison that has found differences, so that the receiver can tell how much it lacks.
     Volume {
         /// Number of the sender's batches in the segments that both should hold.
         batches: u64,
@@ -286,30 +284,14 @@ impl compact::OfSegment for Has {
     }
 }
 
-/// Encodes a message in `version`, one of [`Versions::PRESENT`]. Returns none if that version does not have this
-/// message. The message is then not sent, as if it had been lost.
-pub fn encode(version: u8, message: &Message) -> Option<Bytes> {
-    is_in(version, message).then(|| codec::encode(version, message).into())
+/// Encodes a message at a level of the mesh. Both levels have the same messages.
+pub fn encode(level: level::Level, message: &Message) -> Bytes {
+    codec::encode(level.number(), message).into()
 }
 
-/// Decodes a message of any version in [`Versions::PRESENT`], within the limits of [`codec`]. This is the only place
-/// that decodes old versions.
+/// Decodes a message of either level, within the limits of [`codec`].
 pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
-    let version = Versions::PRESENT.version_of(bytes);
-    let message = codec::decode(version, bytes)?;
-    if is_in(version, &message) {
-        Ok(message)
-    } else {
-        Err(DecodeError::Malformed("a later version's message".to_owned()))
-    }
-}
-
-/// Tells whether `version` has this message. All versions encode their common messages in the same way.
-fn is_in(version: u8, message: &Message) -> bool {
-    let is_policy = matches!(message, Message::Policies { .. } | Message::PolicyDigests { .. });
-    (version >= 4 || !matches!(message, Message::Unavailable { .. }))
-        && (version >= 5 || !is_policy)
-        && (version >= 7 || !matches!(message, Message::Volume { .. }))
+    codec::decode(level::Level::of_message(bytes).number(), bytes)
 }
 
 /// Maximum segments in one `Ask`, `Have`, `Confirm` or `Want`. Further segments follow in the next message.
@@ -347,30 +329,29 @@ mod tests {
     fn check(message: &Message, expected: &str) {
         let ids = format!("fb2c01{}{}", "01".repeat(32), "02".repeat(16));
         let expected = expected.replace("SEGMENT", &format!("{ids}04"));
-        let bytes = encode(3, message).unwrap();
-        assert_eq!(hex(&bytes), expected, "{message:?}");
-        assert_eq!(decode(&bytes).as_ref(), Ok(message));
-        let bytes = encode(4, message).unwrap();
-        assert_eq!(hex(&bytes), format!("04{}", &expected[2..]), "{message:?}");
-        assert_eq!(decode(&bytes).as_ref(), Ok(message));
+        for (level, first) in [(level::Level::PREVIOUS, "07"), (level::Level::PRESENT, "08")] {
+            let bytes = encode(level, message);
+            assert_eq!(hex(&bytes), format!("{first}{expected}"), "{message:?}");
+            assert_eq!(decode(&bytes).as_ref(), Ok(message));
+        }
     }
 
     #[test]
-    fn the_bytes_of_versions_three_and_four_do_not_change() {
+    fn the_bytes_do_not_change() {
         let held = SeqSet::from_range(0..7);
         let (salt, root) = ([9; 8], [3; 8]);
         let extent = ExtentId { segment: segment(), from: 1, to: 3 };
-        check(&Message::Held { segment: segment(), held: held.clone() }, "0300SEGMENT020007");
-        check(&Message::Ask { segments: vec![segment()] }, "030101SEGMENT");
-        check(&Message::MembersKnown { digest: [5; 16] }, &format!("0303{}", "05".repeat(16)));
+        check(&Message::Held { segment: segment(), held: held.clone() }, "00SEGMENT020007");
+        check(&Message::Ask { segments: vec![segment()] }, "0101SEGMENT");
+        check(&Message::MembersKnown { digest: [5; 16] }, &format!("03{}", "05".repeat(16)));
         let compare = Message::Compare { salt, members: [5; 16], digest: [6; 8], believed_departed: Vec::new() };
-        check(&compare, &format!("0304{}{}{}00", "09".repeat(8), "05".repeat(16), "06".repeat(8)));
-        check(&Message::Same { salt }, &format!("0305{}", "09".repeat(8)));
-        check(&Message::Later { salt }, &format!("0306{}", "09".repeat(8)));
+        check(&compare, &format!("04{}{}{}00", "09".repeat(8), "05".repeat(16), "06".repeat(8)));
+        check(&Message::Same { salt }, &format!("05{}", "09".repeat(8)));
+        check(&Message::Later { salt }, &format!("06{}", "09".repeat(8)));
         let level = Level::Segments { windows: vec![8], segments: vec![([7; 4], [6; 8])] };
         check(
             &Message::Differ { salt, level },
-            &format!("0307{}03010801{}{}", "09".repeat(8), "07".repeat(4), "06".repeat(8)),
+            &format!("07{}03010801{}{}", "09".repeat(8), "07".repeat(4), "06".repeat(8)),
         );
         let has = Has { segment: segment(), held: held.clone(), root: Some(root) };
         let other = SegmentId { window: Window(299), part: 5, ..segment() };
@@ -379,67 +360,51 @@ mod tests {
         let shown = format!("0201{journal}fb2c0104020007 01{}00fcffffffff0502000700", "03".repeat(8)).replace(' ', "");
         let salted = "09".repeat(8);
         let have = Message::Have { salt, intent: Intent::Drop, segments: vec![has.clone(), more.clone()] };
-        check(&have, &format!("0308{salted}02{shown}"));
+        check(&have, &format!("08{salted}02{shown}"));
         let level = Level::Held { windows: vec![299, 300], segments: vec![has, more] };
-        check(&Message::Differ { salt, level }, &format!("0307{salted}0202fb2b0101{shown}"));
+        check(&Message::Differ { salt, level }, &format!("07{salted}0202fb2b0101{shown}"));
         let boot = "09".repeat(16);
         let confirm = Message::Confirm {
             salt,
             intent: Intent::Handoff(Boot::from_bytes([9; 16])),
             segments: vec![(segment(), root)],
         };
-        check(&confirm, &format!("0309{salted}03{boot}0101{journal}fb2c0104{}", "03".repeat(8)));
+        check(&confirm, &format!("09{salted}03{boot}0101{journal}fb2c0104{}", "03".repeat(8)));
         let want = Message::Want { segments: vec![(segment(), held.clone())] };
-        check(&want, &format!("030a0101{journal}fb2c0104020007"));
+        check(&want, &format!("0a0101{journal}fb2c0104020007"));
         let tree = Message::Tree { segment: segment(), salt, nodes: vec![(Path::ROOT, vec![(2, [6; 8])])] };
-        check(&tree, &format!("030bSEGMENT{}0104000102{}", "09".repeat(8), "06".repeat(8)));
-        check(&Message::Suspect { segment: segment(), seqs: held }, "030cSEGMENT020007");
-        check(&Message::Offer { extent, bytes: 9 }, "030dSEGMENT010309");
-        check(&Message::Take { extent }, "030eSEGMENT0103");
+        check(&tree, &format!("0bSEGMENT{}0104000102{}", "09".repeat(8), "06".repeat(8)));
+        check(&Message::Suspect { segment: segment(), seqs: held }, "0cSEGMENT020007");
+        check(&Message::Offer { extent, bytes: 9 }, "0dSEGMENT010309");
+        check(&Message::Take { extent }, "0eSEGMENT0103");
         let deletions = Message::Deletions { digest: [5; 16], rows: Vec::new(), asks: true };
-        check(&deletions, &format!("030f{}0001", "05".repeat(16)));
-        check(&Message::DeletionsKnown { digest: [5; 16] }, &format!("0310{}", "05".repeat(16)));
-    }
-
-    #[test]
-    fn version_three_has_no_unavailable() {
-        let unavailable = Message::Unavailable { segment: segment(), seqs: SeqSet::from_range(0..7) };
-        assert_eq!(encode(3, &unavailable), None);
-        let mut bytes = encode(4, &unavailable).unwrap().to_vec();
-        let journal = format!("fb2c01{}{}04", "01".repeat(32), "02".repeat(16));
-        assert_eq!(hex(&bytes), format!("0411{journal}020007"));
-        assert_eq!(decode(&bytes), Ok(unavailable));
-        bytes[0] = 3;
-        assert!(matches!(decode(&bytes), Err(DecodeError::Malformed(_))));
-    }
-
-    #[test]
-    fn policies_exist_since_version_five() {
-        let digests = Message::PolicyDigests { digests: Vec::new(), asks: true };
-        for (message, bytes) in [(Message::Policies { rows: Vec::new() }, "051200"), (digests, "05130001")] {
-            assert_eq!((encode(4, &message), hex(&encode(5, &message).unwrap())), (None, bytes.to_owned()));
-        }
+        check(&deletions, &format!("0f{}0001", "05".repeat(16)));
+        check(&Message::DeletionsKnown { digest: [5; 16] }, &format!("10{}", "05".repeat(16)));
+        check(&Message::Unavailable { segment: segment(), seqs: SeqSet::from_range(0..7) }, "11SEGMENT020007");
+        check(&Message::Policies { rows: Vec::new() }, "1200");
+        check(&Message::PolicyDigests { digests: Vec::new(), asks: true }, "130001");
+        check(&Message::Volume { batches: 5 }, "1405");
     }
 
     #[test]
     fn unknown_versions_are_rejected() {
-        let mut bytes = encode(4, &Message::MembersKnown { digest: [5; 16] }).unwrap().to_vec();
-        for found in [0, 2, 8, 255] {
+        let mut bytes = encode(level::Level::PRESENT, &Message::MembersKnown { digest: [5; 16] }).to_vec();
+        for found in [0, 6, 9, 255] {
             bytes[0] = found;
-            assert_eq!(decode(&bytes), Err(DecodeError::Version { found, known: 7 }));
+            assert_eq!(decode(&bytes), Err(DecodeError::Version { found, known: 8 }));
         }
     }
 
     proptest! {
         #[test]
-        fn noise_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200), version in 3u8..=7, tag in 0u8..23) {
+        fn noise_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200), version in 7u8..=8, tag in 0u8..23) {
             let _ = decode(&bytes);
             let _ = decode(&[&[version, tag], &bytes[..]].concat());
         }
 
         #[test]
         fn truncated_messages_are_refused(seqs in proptest::collection::btree_set(0u32..1000, 0..20), cut in 0usize..200) {
-            let whole = encode(4, &Message::Want { segments: vec![(segment(), seqs.into_iter().collect())] }).unwrap();
+            let whole = encode(level::Level::PRESENT, &Message::Want { segments: vec![(segment(), seqs.into_iter().collect())] });
             let cut = cut % whole.len();
             prop_assert_eq!(decode(&whole[..cut]).is_err(), true);
         }

@@ -52,7 +52,7 @@ pub enum Bug {
     RemovalUndone,
     /// The shorter retention of a class applies without a notice period.
     NoticeSkipped,
-    /// Sends messages in the newest version, even to peers that do not support it.
+    /// Sends messages at the newest level, even to peers that do not know it.
     NewestVersionAlways,
     /// Treats an unreadable segment as empty, so the segment can be dropped.
     UnreadableTakenForEmpty,

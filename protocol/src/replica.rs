@@ -23,6 +23,7 @@ use self::journal::Journal;
 use self::members::{Absences, Members};
 use self::missing::Missing;
 use self::on_balance::Balance;
+use self::on_rise::Rise;
 use self::on_rollback::Rollback;
 use self::persistence::Persistence;
 use self::policies::Policies;
@@ -91,6 +92,7 @@ mod on_loss;
 mod on_members;
 mod on_persisted;
 mod on_restore;
+mod on_rise;
 mod on_rollback;
 mod on_stop;
 mod on_storage;
@@ -131,6 +133,7 @@ pub use self::on_archive::ArchiveStatus;
 pub use self::on_balance::{BalanceStatus, Fill};
 pub use self::on_classes::{ClassError, ClassStatus, Excess, PendingTerms};
 pub use self::on_erasures::{ErasureError, Remains, RequestStage, RequestStatus};
+pub use self::on_rise::{LevelStatus, risen_level};
 pub use self::policies::Durability;
 pub use self::progress::Remaining;
 pub use self::scrub::ScrubStatus;
@@ -165,6 +168,7 @@ pub struct Replica {
     disk: Disk,
     persistence: Persistence,
     announced: Announced,
+    rise: Rise,
     rollback: Rollback,
     stop: Option<Stopping>,
     has_begun: bool,
@@ -180,6 +184,8 @@ impl Replica {
         // If the saved state is unreadable, the node joins as a new member and gets the member table from the others.
         let mut state = State::decode(&found.state).unwrap_or_default().of(id);
         let members = Members::recovered(&context, &mut state, Absences::recovered(&found.absences));
+        let rise;
+        (rise, context.level) = Rise::recovered(&context.config, &found, members.table());
         let mut segments = Segments::recovered(found.segments);
         let has_unknown_loss = state.quarantined.remove(&UNKNOWN_LOSS).is_some();
         segments.remember_quarantined(state.quarantined);
@@ -211,6 +217,7 @@ impl Replica {
             disk: Disk::default(),
             persistence: Persistence::new(has_unknown_loss),
             announced: Announced::default(),
+            rise,
             stop: None,
             has_begun: false,
         }
@@ -223,7 +230,10 @@ impl Replica {
             return;
         }
         match input {
+            Input::Message { from, .. } | Input::Batches { from, .. } | Input::Extent { from, .. }
+                if self.level_with(from).is_err() => {}
             Input::Peers(news) => self.on_peers(news),
+            Input::Founded => self.on_founded(),
             Input::Append(append) => self.on_append(append),
             Input::Stored(batches) => self.on_stored(batches),
             Input::StoreFailed { from, batches, reason } => self.on_store_failed(from, &batches, reason),
@@ -324,6 +334,7 @@ impl Replica {
         if self.stop.as_ref().is_some_and(Stopping::is_done) {
             return;
         }
+        self.tick_level();
         self.tick_members();
         self.disk.tick(&mut self.context);
         self.push.tick(scope!(self));

@@ -17,7 +17,7 @@ use logmesh_protocol::seq_set::SeqSet;
 
 use self::batches::Batches;
 pub use self::erase::Records;
-pub(crate) use self::erase::erased_in;
+use self::erase::erased_in;
 
 mod batches;
 mod erase;
@@ -48,6 +48,8 @@ pub struct Disk {
     pub requests: Bytes,
     /// The persisted position of the scrub.
     pub scrub: Bytes,
+    /// The persisted level.
+    pub level: Bytes,
     /// Whether files have the bytes of records that were removed from their batches.
     pub has_residue: bool,
     /// Number of purges that have succeeded.
@@ -146,6 +148,7 @@ impl Disk {
             Persistent::Share => self.share = value.bytes.clone(),
             Persistent::Absences => self.absences = value.bytes.clone(),
             Persistent::Scrub => self.scrub = value.bytes.clone(),
+            Persistent::Level => self.level = value.bytes.clone(),
             Persistent::Requests => self.requests = value.bytes.clone(),
             Persistent::Deletions => self.deletions = value.bytes.clone(),
         }
@@ -383,6 +386,8 @@ impl Disk {
             absences: self.absences.clone(),
             requests: self.requests.clone(),
             scrub: self.scrub.clone(),
+            level: self.level.clone(),
+            is_first_start: false,
             policies: self.policies.values().cloned().collect(),
             segments: segments.collect(),
         }

@@ -7,16 +7,16 @@ use logmesh_protocol::batch::BatchFrame;
 use logmesh_protocol::config::Config;
 use logmesh_protocol::deletion::ErasureRows;
 use logmesh_protocol::id::{BatchId, Boot, NodeId};
+use logmesh_protocol::level::Levels;
 use logmesh_protocol::message::{self, Message};
-use logmesh_protocol::replica::{Append, Event, Input, Output, Purpose, Replica, StoredBatch, Ticket};
+use logmesh_protocol::replica::{Append, Event, Input, Output, Purpose, Recovered, Replica, StoredBatch, Ticket};
 use logmesh_protocol::retention::Definitions;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{Instant, Now};
-use logmesh_protocol::version::{DiskFormat, Versions};
 
 use crate::clock::Clock;
-use crate::disk::{Disk, PersistedValue, body, erased_in};
+use crate::disk::{Disk, PersistedValue, body};
 use crate::network::{Extent, Packet};
 use crate::spec::{DiskQuality, NodeSpec};
 
@@ -50,8 +50,8 @@ pub struct Host {
     pub stalled_until: u64,
     /// Simulation time until which the host may answer late or refuse writes, because of a fault.
     pub exempt_until: u64,
-    /// Message versions that the running release speaks. Those in `config` apply from the next start.
-    pub versions: Versions,
+    /// The levels that the running release knows. Those in `config` apply from the next start.
+    pub release: Levels,
     /// Whether other nodes know that the host is running. Becomes false when the host stops cleanly, leaves, loses its
     /// disk or is forgotten. Becomes true again when an established member that has not stopped has heard from it.
     pub is_established: bool,
@@ -203,7 +203,7 @@ impl Host {
             slowness: crate::network::nanos(spec.slowness),
             stalled_until: 0,
             exempt_until: 0,
-            versions: Versions::PRESENT,
+            release: Levels::KNOWN,
             is_established: false,
             established_at: 0,
             established_until: 0,
@@ -246,10 +246,11 @@ impl Host {
             self.new_since = Some(nanos);
         }
         self.starts += 1;
-        self.versions = self.config.versions;
+        self.release = self.config.levels;
         self.is_stopping = false;
         self.disk.has_failed = false;
-        self.replica = Some(Replica::new(self.id, self.boot, self.config.clone(), self.disk.recover(), seed));
+        let found = Recovered { is_first_start: self.starts == 1 && self.config.seeks_mesh, ..self.disk.recover() };
+        self.replica = Some(Replica::new(self.id, self.boot, self.config.clone(), found, seed));
         self.wake = None;
         self.announced = logmesh_protocol::replica::Announcement::default();
     }
@@ -348,9 +349,8 @@ impl Host {
         match output {
             Output::Send { to, message } => {
                 actions.extend(self.check_sent_row(&message));
-                let version = self.replica.as_ref().and_then(|replica| replica.version_with(to));
-                let bytes = version.and_then(|version| message::encode(version, &message));
-                actions.extend(bytes.map(|bytes| Action::Send(to, Packet::Message(bytes))));
+                let level = self.replica.as_ref().and_then(|replica| replica.level_with(to).ok());
+                actions.extend(level.map(|level| Action::Send(to, Packet::Message(message::encode(level, &message)))));
             }
             Output::StoreAppend { ticket, segment, seq } => {
                 let frame = frame_of(ticket, segment, seq, self.sizes.remove(&ticket).unwrap_or(0));
@@ -433,13 +433,10 @@ impl Host {
     pub fn run_task(&mut self, work: DiskTask) -> DiskTaskResult {
         let DiskTask::Output(output) = work else { unreachable!("batches are written by `complete_write`") };
         match output {
-            Output::SendBatches { to, segment, seqs, purpose, format } => {
-                self.send_batches((to, purpose), segment, &seqs, format)
-            }
+            Output::SendBatches { to, segment, seqs, purpose } => self.send_batches((to, purpose), segment, &seqs),
             Output::SendExtent { to, extent, purpose } => self.send_extent((to, purpose), extent),
             Output::Adopt { from, extent, bytes } => {
-                // A node with the previous release refuses extents, because it cannot read their blocks.
-                let stored = self.versions.read_all_extents().then(|| self.disk.adopt(extent, &bytes)).flatten();
+                let stored = self.disk.adopt(extent, &bytes);
                 let batches = stored
                     .map(|stored| stored.into_iter().map(|batch| StoredBatch { from: Some(from), ..batch }).collect());
                 (vec![Input::Adopted { from, extent, batches }], Vec::new())
@@ -520,16 +517,8 @@ impl Host {
         self.dropping.get(segment).map(|held| self.disk.held(*segment).difference(held)).unwrap_or_default()
     }
 
-    fn send_batches(
-        &mut self,
-        (to, purpose): (NodeId, Purpose),
-        segment: SegmentId,
-        seqs: &SeqSet,
-        format: DiskFormat,
-    ) -> DiskTaskResult {
-        let (mut frames, damaged) =
-            if self.disk.fails_reads { Default::default() } else { self.disk.read(segment, seqs) };
-        frames.retain(|frame| format >= DiskFormat::Six || erased_in(frame) == 0);
+    fn send_batches(&mut self, (to, purpose): (NodeId, Purpose), segment: SegmentId, seqs: &SeqSet) -> DiskTaskResult {
+        let (frames, damaged) = if self.disk.fails_reads { Default::default() } else { self.disk.read(segment, seqs) };
         let sent: SeqSet = frames.iter().map(|frame| frame.seq).collect();
         let bytes = frames.iter().map(|frame| frame.body.len() as u64).sum();
         let mut inputs = Vec::new();

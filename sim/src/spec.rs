@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use logmesh_protocol::config::Config;
+use logmesh_protocol::level::Levels;
 use logmesh_protocol::retention::Terms;
-use logmesh_protocol::version::Versions;
 
 /// A complete simulation.
 #[derive(Clone, Debug)]
@@ -47,15 +47,15 @@ pub struct NodeSpec {
     pub slowness: Duration,
     /// Whether the node is an initial member. Other nodes join with [`Fault::Join`].
     pub is_founder: bool,
-    /// Message versions that the node's first release speaks.
-    pub versions: Versions,
+    /// The levels that the node's first release knows.
+    pub release: Levels,
 }
 
 impl Default for NodeSpec {
     fn default() -> Self {
         let (slowness, disk) = (Duration::ZERO, DiskQuality::default());
-        let versions = Versions::PRESENT;
-        Self { zone: 0, weight: 1, disk, bytes_per_second: None, slowness, is_founder: true, versions }
+        let release = Levels::KNOWN;
+        Self { zone: 0, weight: 1, disk, bytes_per_second: None, slowness, is_founder: true, release }
     }
 }
 
@@ -506,8 +506,8 @@ pub enum Fault {
     InstallRelease {
         /// The node.
         node: u16,
-        /// Message versions that the release speaks.
-        versions: Versions,
+        /// The levels that the release knows.
+        release: Levels,
     },
 }
 

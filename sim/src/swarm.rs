@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use logmesh_protocol::config::Config;
 use logmesh_protocol::segment::Window;
-use logmesh_protocol::version::Versions;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -18,8 +17,8 @@ use crate::world::World;
 pub use self::archive::archive_twin;
 pub use self::balance::BALANCE_SEEDS_FROM;
 pub use self::ranges::{
-    ARCHIVE_SEEDS_FROM, ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, FORWARDER_SEEDS_FROM, PAGE_SEEDS_FROM, POLICY_SEEDS_FROM,
-    REQUEST_SEEDS, SHORT_LIVED_SEEDS_FROM, USUAL_SEEDS_FROM,
+    ARCHIVE_SEEDS_FROM, ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, FORWARDER_SEEDS_FROM, LEVEL_SEEDS, PAGE_SEEDS_FROM,
+    POLICY_SEEDS_FROM, REQUEST_SEEDS, SHORT_LIVED_SEEDS_FROM, USUAL_SEEDS_FROM,
 };
 
 mod archive;
@@ -31,6 +30,7 @@ mod losses;
 mod pages;
 mod policies;
 mod ranges;
+mod releases;
 mod requests;
 mod short_lived;
 
@@ -46,14 +46,6 @@ pub struct Plan {
     pub stays_disabled: bool,
     /// Whether a disk is damaged or a node is forgotten, so that answers may remain incomplete.
     pub damages_disks: bool,
-}
-
-impl Plan {
-    /// Returns whether any node runs another release at any time.
-    fn has_several_releases(&self) -> bool {
-        self.spec.nodes.iter().any(|node| node.versions != Versions::PRESENT)
-            || self.spec.timeline.iter().any(|(_, fault)| matches!(fault, Fault::InstallRelease { .. }))
-    }
 }
 
 /// Types of faults.
@@ -115,7 +107,7 @@ pub fn draw(seed: u64) -> Plan {
     draw.timeline(&mut plan, &features);
     draw.deletions(&mut plan);
     draw.end_of_hour(&mut plan);
-    draw.upgrades(&mut plan);
+    releases::add_upgrades(&mut draw.upgrades, &mut plan);
     draw.disk_failures(&mut plan);
     draw.clocks(&mut plan);
     if seed >= POLICY_SEEDS_FROM {
@@ -365,35 +357,6 @@ impl Draw {
         }
     }
 
-    /// In a quarter of the simulations, operators upgrade the nodes from the previous release, one after the other, and
-    /// then downgrade them again. They stop when the faults end.
-    fn upgrades(&mut self, plan: &mut Plan) {
-        let rng = &mut self.upgrades;
-        if !rng.random_bool(0.25) {
-            return;
-        }
-        let count = plan.spec.nodes.len() as u16;
-        plan.spec.nodes.iter_mut().for_each(|node| node.versions = Versions::UNANNOUNCED);
-        if plan.stays_disabled {
-            // An upgrade restarts the node, which misses batches in the meantime. Push replication alone does not send
-            // them again, so no node is upgraded. Instead, half of the nodes run the previous release the whole time.
-            plan.spec.nodes.iter_mut().step_by(2).for_each(|node| node.versions = Versions::PRESENT);
-            return;
-        }
-        let pause = Duration::from_millis(rng.random_range(500..4_000));
-        let mut at = Duration::from_millis(rng.random_range(1_000..10_000));
-        for versions in [Versions::PRESENT, Versions::UNANNOUNCED] {
-            for node in 0..count {
-                at += 2 * pause;
-                // Upgrades stop when the faults end. The mesh must then converge even if its nodes run different
-                // releases.
-                if at + pause < plan.healed_at {
-                    plan.spec.timeline.extend(restart_as(versions, node, (at, pause)));
-                }
-            }
-        }
-    }
-
     /// Starts a quarter of the simulations shortly before the end of an hour, so that segments may expire.
     fn end_of_hour(&mut self, plan: &mut Plan) {
         let rng = &mut self.hours;
@@ -505,7 +468,7 @@ impl Draw {
             Feature::Join => Fault::Start { node },
             Feature::Skew => Fault::Skew { node, nanos: self.faults.random_range(-20..20) * 1_000_000_000 },
             Feature::Drift => Fault::Drift { node, per_million: self.faults.random_range(-500..500) },
-            Feature::Release => return self.release(at, count),
+            Feature::Release => return releases::fault(&mut self.faults, at, count),
             Feature::Partition | Feature::OneWay | Feature::Flap | Feature::Loss | Feature::SlowLink => {
                 self.link_fault(feature, count)
             }
@@ -526,14 +489,6 @@ impl Draw {
     fn stops(&mut self, at: Duration, count: u16) -> Vec<(Duration, Fault)> {
         let nodes = self.faults.random_range(1..=2);
         (0..nodes).map(|_| (at, Fault::Stop { node: self.faults.random_range(0..count) })).collect()
-    }
-
-    /// Restarts a node with this release, the previous one, or an incompatible one.
-    fn release(&mut self, at: Duration, count: u16) -> Vec<(Duration, Fault)> {
-        let node = self.faults.random_range(0..count);
-        let versions = [Versions::PRESENT, Versions::UNANNOUNCED, incompatible()][self.faults.random_range(0..=2)];
-        let pause = Duration::from_millis(self.faults.random_range(500..5_000));
-        restart_as(versions, node, (at, pause)).into()
     }
 
     fn random_groups(&mut self, count: u16) -> (Vec<u16>, Vec<u16>) {
@@ -575,17 +530,6 @@ impl Draw {
             }
         }
     }
-}
-
-/// Stops a node cleanly and starts it with another release after a pause.
-fn restart_as(versions: Versions, node: u16, (at, pause): (Duration, Duration)) -> [(Duration, Fault); 3] {
-    [(at, Fault::InstallRelease { node, versions }), (at, Fault::Stop { node }), (at + pause, Fault::Start { node })]
-}
-
-/// Returns the message versions of a simulated release that has no version in common with this one.
-fn incompatible() -> Versions {
-    let next = Versions::PRESENT.most() + 1;
-    Versions::new(next, next).expect("one version is a range")
 }
 
 /// Time until the first hour ends in a simulation without a start offset.

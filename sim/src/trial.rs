@@ -6,10 +6,10 @@ use std::time::Duration;
 use logmesh_protocol::config::Config;
 use logmesh_protocol::config::Mechanisms;
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::level::Levels;
 use logmesh_protocol::query::Reason;
 use logmesh_protocol::replica::{MemberState, Replica};
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_protocol::version::Versions;
 
 use crate::network::nanos;
 use crate::oracle::Reads;
@@ -104,6 +104,9 @@ fn check_recovery(plan: &Plan, world: &mut World) -> Result<Duration, String> {
     heal(plan, world);
     let bound = CONVERGENCE_MAX + CONVERGENCE_PER_NODE * world.hosts.len() as u32;
     let took = world.converge_within(bound).map_err(|why| format!("convergence: {why}"))?;
+    if rises_soon(plan) {
+        world.await_rise()?;
+    }
     world.check_always();
     world.check_deletions_converged();
     // After convergence, gossip needs some time to report which nodes are up.
@@ -172,12 +175,20 @@ fn await_own_rows(world: &mut World) -> Result<(), String> {
     Err("convergence: a node does not publish its own row".to_owned())
 }
 
+/// Tells whether the level can rise during the simulation.
+fn rises_soon(plan: &Plan) -> bool {
+    plan.spec.config.rise_after < Config::default().rise_after
+}
+
 fn heal(plan: &Plan, world: &mut World) {
     world.inject(&Fault::HealAll);
     world.heal_duties();
     let mechanisms = if plan.stays_disabled { plan.spec.config.mechanisms } else { Mechanisms::default() };
     for index in world.indices() {
-        let is_refused = Versions::PRESENT.common(world.host(index).versions).is_none();
+        // Only refused releases are replaced, because a mix of this release and the previous one must converge, too.
+        let must_go = |release| release != Levels::KNOWN && (rises_soon(plan) || world.refuses(release));
+        let host = &world.hosts[&crate::world::node(index)];
+        let (is_refused, is_outdated) = (must_go(host.release), must_go(host.config.levels));
         let now = world.nanos;
         let host = world.host(index);
         host.quality = DiskQuality::default();
@@ -191,10 +202,8 @@ fn heal(plan: &Plan, world: &mut World) {
             host.exempt_until = host.exempt_until.max(now);
         }
         host.config.mechanisms = mechanisms;
-        // Only incompatible releases are replaced, because a mix of this release and the previous one must converge,
-        // too.
-        if Versions::PRESENT.common(host.config.versions).is_none() {
-            host.config.versions = Versions::PRESENT;
+        if is_outdated {
+            host.config.levels = Levels::KNOWN;
         }
         if let Some(replica) = &mut host.replica {
             replica.set_mechanisms(mechanisms);

@@ -37,6 +37,7 @@ mod disks;
 mod duties;
 mod erasures;
 mod faults;
+mod levels;
 mod perform;
 mod policies;
 mod queries;
@@ -88,6 +89,7 @@ pub struct World {
     bucket: archive::Bucket,
     duties: Option<Box<duties::Duties>>,
     erasures: erasures::Ordered,
+    levels: levels::Seen,
     policies: policies::Requested,
     budgets: budgets::Shares,
     capacities: balance::Capacities,
@@ -111,7 +113,7 @@ struct RandomStreams {
     starts: ChaCha8Rng,
     clients: ChaCha8Rng,
     faults: ChaCha8Rng,
-    /// For purges, and for saving the progress of delete requests.
+    /// For purges, and for saving the level and the progress of delete requests.
     purges: ChaCha8Rng,
 }
 
@@ -204,6 +206,7 @@ impl World {
             deletions: Vec::new(),
             duties: None,
             erasures: erasures::Ordered::default(),
+            levels: levels::Seen::default(),
             policies: policies::Requested::default(),
             capacities: balance::Capacities::default(),
             budgets: budgets::Shares::of(spec),
@@ -258,8 +261,8 @@ impl World {
     /// Adds a host without starting it.
     fn add(&mut self, spec: &NodeSpec) -> u16 {
         let index = u16::try_from(self.hosts.len()).expect("fewer than 65,536 hosts");
-        let (zone, weight, versions) = (self.spec.links.zone(spec.zone), spec.weight, spec.versions);
-        let config = Config { zone, weight, versions, ..self.spec.config.clone() };
+        let (zone, weight, levels) = (self.spec.links.zone(spec.zone), spec.weight, spec.release);
+        let config = Config { zone, weight, levels, ..self.spec.config.clone() };
         let mut host = Host::new(node(index), config, spec);
         host.clock = Clock::beginning(self.spec.start_offset);
         host.extends_seals = EXTENDING_SEEDS.contains(&self.spec.seed) && index % 3 != 1;
@@ -338,6 +341,7 @@ impl World {
         if !is_founding && self.host(index).disk.share.is_empty() {
             self.budgets.on_share_unknown(node(index));
         }
+        self.prepare_level(node(index), is_founding);
         let host = self.host(index);
         if is_founding {
             // The initial members count as nodes that have been running for a long time, so their clocks are confirmed.
@@ -528,11 +532,10 @@ impl World {
                 false => self.schedule(took, ScheduledEvent::Exchange(exchange)),
             }
         }
-        let (news, versions) = (self.gossip.news(caller, nanos), self.hosts[&id].config.versions);
+        let news = self.gossip.news(caller, nanos);
         if !news.is_empty() {
             self.mark(&[4, news.len() as u64]);
-            let peers = news.into_iter().map(|(node, peer)| (node, peer.heard_with(versions)));
-            self.deliver(id, Input::Peers(peers.collect()));
+            self.deliver(id, Input::Peers(news));
         }
     }
 

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use logmesh_protocol::config::Config;
 use logmesh_protocol::replica::{ErasureError, Remains, Replica, RequestStage};
-use logmesh_protocol::version::Versions;
 use logmesh_sim::spec::{DiskFailure, Fault};
 use logmesh_sim::world::{World, node};
 
@@ -112,40 +111,17 @@ fn a_node_that_cannot_read_its_disk_is_reported_until_it_has_erased() {
 }
 
 #[test]
-fn no_erasure_is_ordered_while_a_member_runs_an_older_release() {
-    let mut world = deleted(3);
-    restart_as(&mut world, 2, Versions::new(3, 5).unwrap());
-    assert_eq!(world.erase(0, 0), Err(ErasureError::OlderMember(node(2))));
-}
-
-#[test]
-fn an_older_release_gets_no_erased_batches_and_is_reported_until_its_upgrade() {
-    let mut world = deleted(3);
-    world.crash(2);
-    write(&mut world, 20);
-    world.erase(0, 0).unwrap();
-    world.run_for(secs(5));
-    restart_as(&mut world, 2, Versions::new(3, 5).unwrap());
-    world.run_for(secs(30));
-    assert!(world.unerased(2) > 0 && world.host(2).disk.records().all(|batch| batch.erased == 0));
-    assert_eq!(replica(&world, 0).not_erased_on(), [node(2)]);
-    assert!(world.query(0) && world.query(2), "answers stay complete");
-    restart_as(&mut world, 2, Versions::PRESENT);
-    finish(&mut world);
-}
-
-#[test]
 fn a_request_is_erased_when_its_period_is_over_whatever_the_clocks_show() {
     let mut world = deleted(3);
     world.inject(&Fault::Skew { node: 1, nanos: 48 * 3_600_000_000_000 });
     world.run_for(PERIOD / 2);
-    (0..3).for_each(|index| restart_as(&mut world, index, Versions::PRESENT));
+    (0..3).for_each(|index| restart(&mut world, index));
     assert!(world.indices().all(|index| matches!(stages(&world, index)[..], [RequestStage::Cancellable(_)])));
     world.inject(&Fault::Skew { node: 1, nanos: 0 });
     world.run_for(PERIOD / 2 + secs(40));
     assert_eq!(stages(&world, 2), [RequestStage::Erased], "the period continues after a restart");
     finish(&mut world);
-    restart_as(&mut world, 2, Versions::PRESENT);
+    restart(&mut world, 2);
     assert_eq!(stages(&world, 2), [RequestStage::Erased]);
 }
 
@@ -175,12 +151,13 @@ fn a_node_that_has_missed_a_cancellation_erases_nothing() {
 fn the_requests_of_an_older_release_are_erased_an_hour_after_the_upgrade() {
     let config = Config { cancel_period: secs(2 * 3_600), clock_proof: secs(10), ..World::fast_config() };
     let mut world = World::new(5, 1, &config);
-    restart_as(&mut world, 0, Versions::new(3, 5).unwrap());
-    world.host(0).disk.requests.clear();
     write(&mut world, 30);
     world.inject(&Fault::Delete { node: 0 });
-    world.run_for(secs(3 * 3_600));
-    restart_as(&mut world, 0, Versions::PRESENT);
+    world.run_for(secs(1));
+    world.crash(0);
+    world.skip(secs(3 * 3_600));
+    world.host(0).disk.requests.clear();
+    restart(&mut world, 0);
     world.run_for(secs(3_500));
     assert_eq!(stages(&world, 0), [RequestStage::Final(None)]);
     world.run_for(secs(200));
@@ -248,9 +225,8 @@ fn write(world: &mut World, rounds: usize) {
     }
 }
 
-fn restart_as(world: &mut World, index: u16, versions: Versions) {
+fn restart(world: &mut World, index: u16) {
     world.inject(&Fault::Crash { node: index });
-    world.host(index).config.versions = versions;
     world.start(index);
     world.run_for(secs(5));
 }

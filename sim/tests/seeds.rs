@@ -69,6 +69,15 @@ fn simulations_with_short_lived_hosts_keep_all_promises() {
 }
 
 #[test]
+fn simulations_in_which_the_level_rises_keep_all_promises() {
+    let rises = |plan: &swarm::Plan| plan.spec.config.rise_after.as_secs() < 60;
+    for plan in swarm::LEVEL_SEEDS.map(swarm::draw).filter(rises).take(20) {
+        let (outcome, seed) = (trial::run(&plan, false), plan.spec.seed);
+        assert_eq!(outcome.broken, Vec::<String>::new(), "repeat: logmesh-sim fuzz --seeds 1 --from {seed} --log");
+    }
+}
+
+#[test]
 fn simulations_with_an_archive_keep_all_promises() {
     let mut offloads = 0;
     for seed in (swarm::ARCHIVE_SEEDS_FROM..).take(20) {

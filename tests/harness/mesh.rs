@@ -72,10 +72,23 @@ impl Mesh {
             plan.secret_file = Some(secret_file.clone());
             QUICK.iter().chain(settings).fold(plan, |plan, (name, value)| plan.set(name, value)).start()
         };
+        let is_new = plans.iter().all(|plan| plan.binary.is_none() && !plan.data.exists());
         let nodes = plans.into_iter().map(start).collect();
         let mut mesh = Self { nodes, secret_file, directory };
         mesh.wait_met();
+        if is_new {
+            mesh.wait_risen();
+        }
         mesh
+    }
+
+    /// Waits until all running nodes are at the newest level that they know.
+    pub fn wait_risen(&self) {
+        for at in self.running() {
+            eventually(SHORT_TIMEOUT, &format!("{} is at the newest level", self.nodes[at].plan.name), || {
+                self.client(at).try_json("/logmesh/v1/status")?["level"]["next"].is_null().then_some(())
+            });
+        }
     }
 
     /// Returns the directory that contains all files of this mesh.

@@ -44,10 +44,6 @@ impl App {
             )),
             _ => None,
         };
-        let older = status.older_member.map(|node| {
-            let name = self.seen.borrow().called(node);
-            format!("{name} runs an older release, whose answers lack the archived hours without saying so; upgrade it")
-        });
         let lost = self.archive.as_ref().and_then(|archive| archive.losses.problem());
         Some(Archive {
             location: settings.location.as_ref().map(ToString::to_string),
@@ -59,7 +55,7 @@ impl App {
             failing_seconds: failure.map(|(since, _)| since.as_secs()),
             read_only: role != Role::Owner,
             catching_up: is_behind && obstacle.is_none_or(|obstacle| !obstacle.is_failure),
-            problems: own.into_iter().chain(older).chain(lost).collect(),
+            problems: own.into_iter().chain(lost).collect(),
         })
     }
 }

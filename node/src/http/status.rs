@@ -7,16 +7,14 @@ use logmesh_alerts::silences;
 use logmesh_api::archive::Archive;
 use logmesh_api::hosts::Forwarding;
 use logmesh_api::status::{
-    Balance, CutRecords, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, MemberState, NodeState, OlderToken,
-    RefusedPeer, Repair, Segment, SegmentTotals, ShorterRetention, SocketDrops, Status, Store,
+    Balance, CutRecords, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, MemberState, MeshLevel, NodeState,
+    OlderToken, RefusedPeer, Repair, Segment, SegmentTotals, ShorterRetention, SocketDrops, Status, Store,
 };
 use logmesh_intake::rules::idle;
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::replica::{BalanceStatus, ClockStatus, RepairStatus, Replica, RetentionStatus};
+use logmesh_protocol::replica::{BalanceStatus, ClockStatus, LevelStatus, RepairStatus, Replica, RetentionStatus};
 use logmesh_protocol::time::TimeRange;
-use logmesh_protocol::version::Versions;
 use logmesh_query::locked_out::LockedOut;
-use logmesh_runtime::announce::PeerRefusal;
 use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::jobs::Phase;
 use logmesh_runtime::mesh;
@@ -39,6 +37,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         app.mesh.ask(|replica, _| replica.deletions().rows().filter(|row| !row.is_cancelled).count()).await?;
     let classes = app.mesh.ask(|replica, _| replica.classes()).await?;
     let balance = balance(app.mesh.ask(|replica, _| replica.balance_status()).await?);
+    let levels = app.mesh.ask(|replica, _| replica.level_status()).await?;
     let locked_out = app.queries.coordinator.locked_out().await.ok()?;
     let exceeded = classes.iter().filter(|class| is_far_exceeded(class));
     let state = match *app.state.borrow() {
@@ -86,8 +85,9 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         members,
         forwarders: app.forwarders_status(grant),
         forwarding,
-        message_versions: Versions::PRESENT.to_string(),
-        refused: refused(app),
+        level: Some(level(app, &levels)),
+        message_versions: levels.levels.to_string(),
+        refused: refused(app, &levels),
         segments,
         store: store(&app.store.stats()),
         repair: repair(&repair_status),
@@ -229,11 +229,20 @@ fn jobs(app: &App) -> Vec<Job> {
     jobs.collect()
 }
 
+fn level(app: &App, status: &LevelStatus) -> MeshLevel {
+    MeshLevel {
+        number: status.levels.lowest().number(),
+        next: status.levels.next().map(|next| next.number()),
+        waits_for: status.waits_for.iter().map(|node| app.seen.borrow().called(*node)).collect(),
+        rises_in_seconds: status.left.map(|left| left.as_secs()),
+    }
+}
+
 /// Returns the peers that this node refuses, each with the reason.
-fn refused(app: &App) -> Vec<RefusedPeer> {
-    let seen = app.seen.borrow();
-    let row = |(node, why): (&NodeId, &PeerRefusal)| RefusedPeer { node: node.to_string(), reason: why.to_string() };
-    seen.refused.iter().map(row).collect()
+fn refused(app: &App, status: &LevelStatus) -> Vec<RefusedPeer> {
+    let (seen, strays) = (app.seen.borrow(), status.strays.iter().map(|(node, why)| (node, why.to_string())));
+    let reasons = seen.refused.iter().map(|(node, why)| (node, why.to_string())).chain(strays);
+    reasons.map(|(node, reason)| RefusedPeer { node: node.to_string(), reason }).collect()
 }
 
 /// Returns the addresses that recently sent gossip that this node cannot decrypt, and those of members that peers report.

@@ -40,7 +40,6 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
             .map(|_| Ok(()))
             .boxed()
     });
-    jobs.spawn("format", app.clone(), |app| tasks::choose_format(app).boxed());
     app.metrics.listeners.recall(&app.store);
     jobs.spawn("socket-drops", app.clone(), |app| app.metrics.listeners.keep_saved(&app.store).boxed());
     jobs.spawn("usage", app.clone(), |app| usage::announce(app).boxed());

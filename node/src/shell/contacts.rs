@@ -77,7 +77,7 @@ async fn put(store: &Store, key: &'static str, text: String) -> Outcome {
 
 /// The key of the addresses in the store.
 const ADDRESSES_KEY: &str = "contacts";
-/// The key of the names in the store. Older releases ignore it.
+/// The key of the names in the store.
 const NAMES_KEY: &str = "names";
-/// The key of the node that last ran at each address. Older releases ignore it.
+/// The key of the node that last ran at each address.
 const LAST_AT_KEY: &str = "last_at";

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use logmesh_api::status::Usage;
 use logmesh_protocol::archive;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{self, MemberState, MemberStatus, RepairStatus};
@@ -135,12 +134,11 @@ impl Observer {
     }
 }
 
-/// Returns whether another member records events. Older releases do not, and they do not announce their usage either.
+/// Returns whether another member records events.
 fn can_record(seen: &Seen, member: &MemberStatus) -> bool {
     let is_writable =
         seen.view.peers.get(&member.node).is_some_and(|peer| peer.said.disk == replica::DiskState::Writable);
-    let is_current = seen.facts.get(&member.node).is_some_and(|facts| facts.contains_key(Usage::FACT));
-    member.live && !member.clean && member.state == MemberState::Joined && is_writable && is_current
+    member.live && !member.clean && member.state == MemberState::Joined && is_writable
 }
 
 /// How often the state is examined. A change that is undone sooner may have no event.

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use logmesh_gossip::{Gossip, Seed};
 use logmesh_intake::Held;
 use logmesh_intake::forwarding::has_terms;
-use logmesh_protocol::replica::{Durability, Replica};
+use logmesh_protocol::replica::{Durability, Input, Replica};
 use logmesh_query::HOLDS_RECORDS;
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::jobs::Outcome;
@@ -91,9 +91,13 @@ async fn knows_rules(app: &App, seeds: &mut Seeds) -> bool {
     }
     let have_answered = seeds.have_answered(app, &addresses).await;
     set(app, NEW, Some(if have_answered { ANSWERED } else { WAITING }.to_owned()));
-    have_answered
+    let is_founded = have_answered
         && matches!(*app.join.borrow(), Join::Joined(_))
-        && peers.iter().all(|it| *it == (Some(ANSWERED), true))
+        && peers.iter().all(|it| *it == (Some(ANSWERED), true));
+    if is_founded {
+        app.mesh.tell(Input::Founded).await;
+    }
+    is_founded
 }
 
 async fn are_policies_durable(app: &App) -> bool {

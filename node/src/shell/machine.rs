@@ -43,6 +43,7 @@ impl Machine {
         let Outside { store, network, metrics, holds_records } = outside;
         let (mesh, commands) = Mesh::new();
         mesh.ledgers.on_start();
+        mesh.publish_level(replica.level());
         let (stopped_sender, stopped) = oneshot::channel();
         let state = Arc::new(watch::Sender::new(first_state(&replica)));
         // Saved deletions apply from the first query on.

@@ -159,17 +159,18 @@ impl MeshTask {
         self.performer.begin_drops(expired);
     }
 
-    /// Sends a message in the newest version that both nodes support. If the message does not exist in this version,
-    /// drops it.
+    /// Sends a message, unless this node refuses the peer.
     fn send(&self, to: NodeId, message: &Message) {
-        let version = self.replica.version_with(to);
-        if let Some(bytes) = version.and_then(|version| message::encode(version, message)) {
-            self.performer.send(to, bytes);
+        if let Ok(level) = self.replica.level_with(to) {
+            self.performer.send(to, message::encode(level, message));
         }
     }
 
     fn on_event(&mut self, event: &Event) {
         self.metrics.on_event(event);
+        if let Event::LevelRose(level) = event {
+            self.performer.mesh.publish_level(*level);
+        }
         if matches!(event, Event::Left) {
             self.state.send_replace(NodeState::Left);
         }

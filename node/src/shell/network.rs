@@ -6,8 +6,7 @@ use std::sync::Arc;
 use logmesh_gossip::{Gossip, PROOF_FACT, Settings as GossipSettings};
 use logmesh_net::{Identity, Incoming, Net, Settings as NetSettings};
 use logmesh_protocol::id::Boot;
-use logmesh_protocol::reading::Reading;
-use logmesh_protocol::version::Versions;
+use logmesh_protocol::level::Levels;
 use logmesh_query::FOLLOWERS_MAX;
 use logmesh_runtime::announce;
 use logmesh_settings::config::Config;
@@ -58,19 +57,20 @@ impl Network {
         Ok(Self { address: bind, net: Arc::new(net), incoming, gossip: Arc::new(gossip) })
     }
 
-    /// Gossips the facts about this node that never change.
-    pub(super) fn state_facts(&self, config: &Config, http: SocketAddr) {
+    /// Gossips the first facts about this node.
+    pub(super) fn state_facts(&self, config: &Config, http: SocketAddr, levels: Levels) {
+        let flags = levels.facts_for_previous_release().iter().map(|(key, value)| (*key, (*value).to_owned()));
         let facts = [
-            (announce::VERSIONS, Versions::PRESENT.to_string()),
+            (announce::LEVELS, levels.to_string()),
             (logmesh_runtime::facts::ERASES_TEXTS, "1".to_owned()),
             (logmesh_runtime::facts::PAGERS, "1".to_owned()),
             (announce::FOOTPRINTS, "1".to_owned()),
-            (announce::WORDS, (Reading::PRESENT as u8).to_string()),
+            (announce::WORDS, (logmesh_protocol::reading::Reading::PRESENT as u8).to_string()),
             (announce::NAME, config.own.name.clone()),
             ("version", env!("CARGO_PKG_VERSION").to_owned()),
             ("http", http.to_string()),
         ];
-        for (key, value) in facts {
+        for (key, value) in flags.chain(facts) {
             if let Err(error) = self.gossip.set_fact(key, value) {
                 tracing::warn!(key, %error, "fact not gossiped");
             }

@@ -30,6 +30,7 @@ pub(super) fn open(config: &Config, settings: StoreSettings) -> Result<Opened, R
     let settings = StoreSettings { vital_prefixes: VITAL_PREFIXES, ..settings };
     let open_store = || Store::open(&logs, settings.clone()).map_err(RunError::from);
     let (store, found) = role::open((data, &logs), &[KEY_FILE, "deletions.damaged"], open_store)?;
+    let has_run = data.join(KEY_FILE).exists();
     note_loss(config, &store, &found)?;
     let identity = Identity::load_or_create(&data.join(KEY_FILE))?;
     if data.join(HANDED_OVER_FILE).exists() {
@@ -55,6 +56,8 @@ pub(super) fn open(config: &Config, settings: StoreSettings) -> Result<Opened, R
         absences: remembered.absences.into(),
         requests: remembered.requests.into(),
         scrub: remembered.scrub.into(),
+        level: remembered.level.into(),
+        is_first_start: !has_run && found.segments.is_empty(),
         segments: segments.collect(),
     };
     if role::settle(config, &store, &found, past(&recovered, &contacts, identity.node()), Held::exist_in(&store))? {

@@ -14,7 +14,6 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{Input, Output, Persistent, Purpose, StoreFailure, StoredBatch, Ticket};
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::version::DiskFormat;
 use logmesh_query::{Deleted, Feed, Masks};
 use logmesh_runtime::announce::Announcer;
 use logmesh_runtime::clock::Clock;
@@ -35,7 +34,7 @@ pub(crate) struct Performer {
     store: Store,
     sender: Sender,
     announcer: Announcer,
-    mesh: Mesh,
+    pub(super) mesh: Mesh,
     payloads: BTreeMap<Ticket, Payload>,
     recent: Arc<Recent>,
     group: Vec<Append>,
@@ -145,12 +144,11 @@ impl Performer {
     /// once.
     pub(crate) fn perform(&mut self, output: Output) -> Option<Input> {
         match output {
-            Output::SendBatches { to, segment, seqs, purpose, format } => {
-                // Converting frames for an older format takes too long for the mesh task.
-                if let Some(frames) = self.recent.frames(&segment, &seqs).filter(|_| format >= DiskFormat::Six) {
+            Output::SendBatches { to, segment, seqs, purpose } => {
+                if let Some(frames) = self.recent.frames(&segment, &seqs) {
                     return Some(send_frames(&self.sender, (to, purpose), segment, frames));
                 }
-                self.send_batches((to, purpose), segment, seqs, format)
+                self.send_batches((to, purpose), segment, seqs)
             }
             Output::SendExtent { to, extent, purpose } => self.send_extent((to, purpose), extent),
             Output::StoreAppend { ticket, segment, seq } => {
@@ -201,12 +199,12 @@ impl Performer {
         });
     }
 
-    fn send_batches(&self, (to, purpose): (NodeId, Purpose), segment: SegmentId, seqs: SeqSet, format: DiskFormat) {
+    fn send_batches(&self, (to, purpose): (NodeId, Purpose), segment: SegmentId, seqs: SeqSet) {
         let (mesh, recent) = (self.mesh.clone(), self.recent.clone());
         self.beside(&self.reads, move |store, sender| {
             let nothing = Input::Sent { to, segment, seqs: SeqSet::new(), bytes: 0, purpose };
             if let Some(frames) = recent.frames(&segment, &seqs) {
-                return Some(send_frames(sender, (to, purpose), segment, store.convert_frames(frames, format)));
+                return Some(send_frames(sender, (to, purpose), segment, frames));
             }
             let read = match store.frames(&segment, &seqs, FRAMES_BYTES_MAX) {
                 Ok(read) => read,
@@ -221,7 +219,7 @@ impl Performer {
             if !read.damaged.is_empty() {
                 mesh.tell_blocking(Input::Verified { segment, damaged: read.damaged, whole: false });
             }
-            Some(send_frames(sender, (to, purpose), segment, store.convert_frames(read.frames, format)))
+            Some(send_frames(sender, (to, purpose), segment, read.frames))
         });
     }
 

@@ -1,5 +1,5 @@
-//! Passes the records that arise on a leaving node to a node that stays, which stores them as its own. Older releases drop the
-//! request. A request whose answer is lost is repeated, and queries count its entries once.
+//! Passes the records that arise on a leaving node to a node that stays, which stores them as its own.
+//! A request whose answer is lost is repeated, and queries count its entries once.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -41,6 +41,8 @@ pub(super) struct Remembered {
     pub(super) requests: Vec<u8>,
     /// How far the scrub has come. If this was damaged, it begins again.
     pub(super) scrub: Vec<u8>,
+    /// The level. If it was damaged, the node takes it from its peers, or rises again.
+    pub(super) level: Vec<u8>,
 }
 
 /// Reads all parts of the state. Fails if the disk cannot be read: the saved state may be intact, so the node must not
@@ -81,7 +83,20 @@ pub(super) fn read(store: &Store, data: &Path) -> Result<Remembered, RunError> {
     let (absences, _) = take(store, data, Persistent::Absences)?;
     let (requests, _) = take(store, data, Persistent::Requests)?;
     let (scrub, _) = take(store, data, Persistent::Scrub)?;
-    Ok(Remembered { state, expiry, deletions, has_lost_deletions, policies, classes, share, absences, requests, scrub })
+    let (level, _) = take(store, data, Persistent::Level)?;
+    Ok(Remembered {
+        state,
+        expiry,
+        deletions,
+        has_lost_deletions,
+        policies,
+        classes,
+        share,
+        absences,
+        requests,
+        scrub,
+        level,
+    })
 }
 
 /// Returns a shard of policies without its tombstones, and saves it. They protect nothing on a node that has never met
@@ -131,6 +146,7 @@ pub(super) fn key_of(what: Persistent) -> String {
         Persistent::Absences => "absences".to_owned(),
         Persistent::Requests => "delete_requests".to_owned(),
         Persistent::Scrub => "scrub".to_owned(),
+        Persistent::Level => "level".to_owned(),
         Persistent::Policies(shard) => format!("{POLICIES_PREFIX}{shard}"),
     }
 }
@@ -147,7 +163,7 @@ const CLASSES_KEY: &str = "classes";
 const POLICIES_PREFIX: &str = "policies-";
 /// The key under which the store keeps the state machine's state.
 pub(super) const STATE_KEY: &str = "mesh";
-/// The key under which the store keeps the sure time and the retention. Older releases ignore it.
+/// The key under which the store keeps the sure time and the retention.
 const EXPIRY_KEY: &str = "expiry";
 /// The key under which the store keeps the deletions.
 const DELETIONS_KEY: &str = "deletions";

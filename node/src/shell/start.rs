@@ -106,17 +106,18 @@ pub(super) async fn start(
     if !config.replace.is_empty() && !config.own.seeds.is_empty() && contacts.names.is_empty() {
         config.replace = replace::resolve(&config, &network.gossip).await.map_err(RunError::Replace)?;
     }
-    network.state_facts(&config, port.address);
     info!(%node, http = %port.address, mesh = %network.address, "node started");
     info!("to search the logs, open {}", port.page_address());
     info!("the manual is at {}{}", port.page_address().trim_end_matches('/'), logmesh_api::manual::PATH);
 
     let settings = shared_settings::recovered(&config.mesh, &changes);
-    let mut machine = logmesh_protocol::config::Config { after_leave, ..config.machine() };
+    let seeks_mesh = contacts.names.is_empty() && !config.own.seeds.is_empty();
+    let mut machine = logmesh_protocol::config::Config { after_leave, seeks_mesh, ..config.machine() };
     settings.apply(&mut machine);
     forwarding::adapt(&config, &mut machine);
     let expects_others = recovered.is_new() || !config.own.seeds.is_empty() || !contacts.names.is_empty();
     let replica = Replica::new(node, boot, machine, recovered, rand::random());
+    network.state_facts(&config, port.address, replica.levels());
     let own = Some((node, config.own.name.clone()));
     let seen = Seen { names: contacts.names, own, last_at: contacts.last_at, ..Seen::default() };
     let auth = Box::new(move |audit| Auth::new(tokenless, &admin, files, oidc, audit));

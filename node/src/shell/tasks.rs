@@ -11,7 +11,7 @@ use logmesh_gossip::Duplicate;
 use logmesh_net::{Frame, Frames, IncomingRequest};
 use logmesh_protocol::envelope::{Envelope, EnvelopeError};
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::level::Level;
+use logmesh_protocol::level::{Level, Levels};
 use logmesh_protocol::member::MEMBERS_MAX;
 use logmesh_protocol::message;
 use logmesh_protocol::replica::{Input, Peer};
@@ -19,9 +19,8 @@ use logmesh_protocol::segment::ExtentId;
 use logmesh_query::{Answer, Ask, Gauge, Local, encode_answer, progress, receive_ask};
 use logmesh_runtime::announce::{self, PeerRefusal, Seen};
 use logmesh_runtime::jobs::{Failure, Outcome};
-use logmesh_runtime::mesh::Join;
 use logmesh_runtime::shared_settings::merge_all;
-use logmesh_store::{Disk, DiskFormat, DiskState, Store};
+use logmesh_store::{Disk, DiskState, Store};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -29,43 +28,6 @@ use tracing::{debug, error, info, warn};
 
 use super::{forwarders, relay};
 use crate::app::{App, SharedApp, deposits};
-
-/// Lets the store write the newest format that all members can read. If the store has older data, waits [`DOWNGRADE_TIME`]
-/// longer, because the previous release cannot open the directory afterwards. A new store, which starts in the present
-/// format, gives it up until then if the mesh has a node of an older release.
-pub(super) async fn choose_format(app: &App) -> Outcome {
-    let (store, mesh) = (&app.store, &app.mesh);
-    let has_data =
-        mesh.ask(|replica, _| replica.segment_totals().count > 0).await.ok_or_else(Failure::no_state_machine)?;
-    app.join.clone().wait_for(|join| matches!(join, Join::Joined(_))).await?;
-    let wait = if has_data { DOWNGRADE_TIME } else { Duration::ZERO };
-    let (mut common, mut since) = (DiskFormat::Two, Instant::now());
-    loop {
-        let found = mesh.ask(|replica, _| replica.common_format()).await.ok_or_else(Failure::no_state_machine)?;
-        if found != common {
-            (common, since) = (found, Instant::now());
-        }
-        let oldest = app.seen.borrow().view.peers.values().map(|peer| peer.said.versions.format()).min();
-        let (is_reached, has_waited) = (app.join.borrow().cause().is_none(), since.elapsed() >= wait);
-        let change = move |store: &Store| {
-            store.lower_format(oldest.unwrap_or(DiskFormat::PRESENT))?;
-            // A new store commits to its format only when it knows the members.
-            let is_due = if found > store.format() { has_waited } else { is_reached };
-            if is_due { store.raise_format(found).map(|()| found == DiskFormat::PRESENT) } else { Ok(false) }
-        };
-        match run_on(store, change).await? {
-            Ok(false) => sleep(FORMAT_CHECK_INTERVAL).await,
-            Ok(true) => {
-                debug!("new records are stored in the present format");
-                return Ok(());
-            }
-            Err(error) => {
-                warn!(%error, "cannot change the format of the store; the next start tries again");
-                return Ok(());
-            }
-        }
-    }
-}
 
 /// Lets the store merge files and free disk space.
 pub(super) async fn tidy_store(store: &Store) -> Outcome {
@@ -123,12 +85,14 @@ pub(super) async fn watch_gossip(app: &App, seen: &watch::Sender<Arc<Seen>>) -> 
     let mut snapshots = app.gossip.watch();
     let mut refused: BTreeMap<NodeId, PeerRefusal> = BTreeMap::new();
     let mut was_full = false;
-    let mut changes = settings.watch();
+    let (mut changes, mut level) = (settings.watch(), mesh.watch_level());
     loop {
         let snapshot = snapshots.borrow_and_update().clone();
         merge_all(settings, snapshot.peers.iter().map(|peer| &*peer.facts)).await;
         let before = seen.borrow().clone();
-        let now = announce::read(&snapshot, &changes.borrow_and_update().0.clone(), &before).remembering(&before);
+        let levels = Levels::KNOWN.at(*level.borrow_and_update());
+        let now =
+            announce::read(&snapshot, &changes.borrow_and_update().0.clone(), levels, &before).remembering(&before);
         for (node, why) in now.refused.iter().filter(|(node, why)| refused.get(node) != Some(*why)) {
             error!(%node, "peer refused: {why}");
         }
@@ -154,6 +118,7 @@ pub(super) async fn watch_gossip(app: &App, seen: &watch::Sender<Arc<Seen>>) -> 
         tokio::select! {
             changed = snapshots.changed() => changed?,
             changed = changes.changed() => changed?,
+            changed = level.changed() => changed?,
         }
     }
 }
@@ -231,7 +196,7 @@ impl Requests {
                 match receive_ask(request.body.clone()).await {
                     // Live tails run until their clients end them. They have a limit of their own, so they need no permit.
                     Ok((_, Ask::Follow(follow))) => local.serve_tail(&follow, request.reply).await,
-                    // Every release marks its answer incomplete if a node does not answer.
+                    // The coordinator marks its answer incomplete if a node does not answer.
                     Ok(_) if *app.queries.coordinator.holds_records.borrow() => {}
                     Ok(asked) => answer(asked, request, (&answers, &local)).await,
                     Err(malformed) => debug!(from = %request.from, error = %malformed, "request dropped"),
@@ -323,8 +288,6 @@ const DISK_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Minimum age of a process before it restarts itself. Prevents a restart loop if the disk fails again immediately. A
 /// guess.
 const RESTART_PAUSE: Duration = Duration::from_secs(5);
-/// How long a node with data of the previous release keeps writing its format after all members have been upgraded.
-const DOWNGRADE_TIME: Duration = Duration::from_secs(60 * 60);
 /// Time without a change after which a segment gets a summary.
 const SUMMARIZE_AFTER: Duration = Duration::from_secs(20);
 /// Pause between two writes of summaries while more are due.
@@ -333,8 +296,6 @@ const SUMMARIZE_PAUSE: Duration = Duration::from_millis(250);
 const INDEX_AFTER: Duration = Duration::from_secs(120);
 /// How often the store is tidied.
 const TIDY_EVERY: Duration = Duration::from_secs(5);
-/// How often a node checks which format all members can read.
-const FORMAT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of scans that this node runs for other nodes at the same time. This includes scans that wait for a
 /// thread, and results that are being encoded.
 const ANSWERS_MAX: usize = 64;

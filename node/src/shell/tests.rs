@@ -78,7 +78,7 @@ fn a_node_works_after_each_of_its_jobs_has_panicked() {
 
     let mut jobs: Vec<Value> = a.status()["jobs"].as_array().unwrap().clone();
     jobs.retain(|job| job["state"] != "running" || job["restarts"] != 1);
-    assert_eq!(Vec::from_iter(jobs.iter().map(|job| &job["name"])), ["format", "state-machine"], "{jobs:?}");
+    assert_eq!(Vec::from_iter(jobs.iter().map(|job| &job["name"])), ["state-machine"], "{jobs:?}");
     assert_eq!(a.stop().unwrap(), Ended::Stopped);
 }
 
@@ -90,7 +90,7 @@ fn a_dead_state_machine_ends_the_node_with_an_error() {
     assert!(matches!(node.wait_for_end(), Err(RunError::Died)));
 }
 
-/// The jobs of a node that collects, apart from listeners, the state machine, and `format`, which ends by itself.
+/// The jobs of a node that collects, apart from listeners and the state machine.
 const JOBS: &[&str] = &[
     "alert-history",
     "audit",

@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::VERSION;
 use super::lineage::Lineage;
 use super::states::State;
 use super::view::Fitness;
@@ -80,3 +79,5 @@ pub(super) enum Ask {
 
 /// Upper bound of a lineage and the small fields next to it.
 const FIELDS_BYTES: usize = 400;
+
+const VERSION: u8 = 6;

@@ -13,7 +13,7 @@ use crate::member::MemberTable;
 use crate::replica::Replica;
 use crate::time::TimeRange;
 
-/// A survey that refers to the coordinator's member table. Needs message version 6.
+/// A survey that refers to the coordinator's member table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BriefSurvey {
     range: TimeRange,

@@ -244,7 +244,7 @@ pub enum Reason {
     },
     /// Gossip considers the node up, but it did not answer in time.
     Silent,
-    /// The coordinator does not talk to the node: they have no message version in common, or different mesh-wide
+    /// The coordinator does not talk to the node: they have no level in common, or different mesh-wide
     /// settings.
     Refused,
     /// The node knows different members than the coordinator. They will exchange their member tables within moments.

@@ -92,7 +92,7 @@ pub(super) enum Standing {
     Answered(SurveyAnswer),
     /// Gossip considers the node up, but it did not answer in time.
     Silent(Heads),
-    /// The coordinator does not talk to the node: they have no message version in common, or different mesh-wide
+    /// The coordinator does not talk to the node: they have no level in common, or different mesh-wide
     /// settings.
     Refused(Heads),
     /// The node is not asked, because it or the coordinator may have missed deletions while they were apart.

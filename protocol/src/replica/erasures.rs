@@ -22,7 +22,6 @@ use crate::query::overlaps;
 use crate::segment::{ExtentId, SegmentId};
 use crate::seq_set::SeqSet;
 use crate::time::Instant;
-use crate::version::DiskFormat;
 
 /// The erasures that this node applies, and the batches that may still have their records.
 #[derive(Debug, Default)]
@@ -61,10 +60,7 @@ impl Erasures {
     pub(super) fn tick(&mut self, context: &mut Context, deletions: &Deletions, segments: &Segments) {
         let table = deletions.table();
         // Only durable erasures count. Otherwise, a crash could leave erased records whose deletion can still be cancelled.
-        if self.source != table.digest()
-            && deletions.is_durable()
-            && context.config.versions.format() >= DiskFormat::Six
-        {
+        if self.source != table.digest() && deletions.is_durable() {
             let rows = table.entries().filter(|(_, row)| row.is_erasure() || planted!(CancellableErased));
             let before = std::mem::replace(&mut self.rows, Arc::new(rows.map(|(id, row)| (id, row.clone())).collect()));
             (self.source, self.digest) = (table.digest(), table.digest_of_erasures());

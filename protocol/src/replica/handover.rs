@@ -108,7 +108,7 @@ pub(super) fn judge(
     }
     let lately = if is_leaving { CONFIRMED_TO_LEAVING } else { CONFIRMED_LATELY };
     // A holder that is stopping does not count as up, because it may rely on this node's copy.
-    let is_up = |holder: &NodeId| members.is_staying(*holder) && members.keeps(context, *holder, &id);
+    let is_up = |holder: &NodeId| members.is_staying(*holder);
     let may_skip = is_leaving && holders.len() > CONFIRMATIONS_TO_LEAVE_MIN;
     let skipped = holders.iter().find(|holder| may_skip && members.is_long_away(context, **holder));
     let are_all_up = planted!(DroppedTooEarly) || holders.iter().all(|holder| is_up(holder) || Some(holder) == skipped);

@@ -12,13 +12,13 @@ use crate::batch::BatchFrame;
 use crate::deletion::{Deletion, ErasureRows};
 use crate::id::{Boot, NodeId};
 use crate::ledger::{LedgerEntry, SegmentSummary};
+use crate::level::Levels;
 use crate::mesh_settings::MeshSettings;
 use crate::message::Message;
 use crate::policy::{PolicyRow, PolicyTable};
 use crate::segment::{Class, ExtentId, SegmentId, Window};
 use crate::seq_set::SeqSet;
 use crate::time::Timestamp;
-use crate::version::{DiskFormat, Versions};
 
 mod event;
 
@@ -33,6 +33,8 @@ pub struct Ticket(pub u64);
 pub enum Input {
     /// What gossip knows about other nodes now, in order of their ids. Unchanged peers can be left out.
     Peers(Vec<(NodeId, Peer)>),
+    /// All seeds of this node have answered, and none of them belongs to an existing mesh.
+    Founded,
     /// Records of one tenant and one window, to be stored in this node's journal. The caller collects appends into
     /// groups, and passes on the next group when the previous one is stored.
     Append(Append),
@@ -237,8 +239,6 @@ pub enum Output {
         /// Why the batches are sent. Two sends to one peer can be in progress at the same time if their purposes
         /// differ.
         purpose: Purpose,
-        /// The newest format that the peer reads. Before format 6, it gets no notes and no erased batches.
-        format: DiskFormat,
     },
     /// Read a sealed extent and send it as a whole. The answer is [`Input::Sent`].
     SendExtent {
@@ -381,6 +381,8 @@ pub enum Persistent {
     Requests,
     /// [`Recovered::scrub`].
     Scrub,
+    /// [`Recovered::level`].
+    Level,
 }
 
 /// Whether a node's store can write.
@@ -461,14 +463,6 @@ pub struct Peer {
     pub said: Arc<Announcement>,
 }
 
-impl Peer {
-    /// Returns this peer as it appears to a node that supports the message versions `versions`. If the two have no
-    /// version in common, the peer counts as away.
-    pub fn heard_with(self, versions: Versions) -> Self {
-        Self { live: self.live && versions.common(self.said.versions).is_some(), ..self }
-    }
-}
-
 /// What a node announces about itself by gossip.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Announcement {
@@ -497,8 +491,8 @@ pub struct Announcement {
     pub settled: bool,
     /// Whether the node has damaged batches that no other node has replaced yet.
     pub damaged: bool,
-    /// The message versions that the node supports.
-    pub versions: Versions,
+    /// The level of the node, and the newest one that it knows.
+    pub levels: Levels,
     /// Whether peers should ignore the node's wall clock, because it has jumped or was never confirmed.
     pub clock_unconfirmed: bool,
 }
@@ -508,7 +502,7 @@ impl Announcement {
     pub fn differs_in_heads_alone(&self, other: &Self) -> bool {
         let rest = |said: &Self| {
             let store = (said.members, said.deletions, said.erased, said.policies, said.disk, said.settled);
-            (store, said.fill, said.clean, said.damaged, said.versions, said.clock_unconfirmed)
+            (store, said.fill, said.clean, said.damaged, said.levels, said.clock_unconfirmed)
         };
         rest(self) == rest(other)
     }
@@ -537,6 +531,10 @@ pub struct Recovered {
     pub requests: Bytes,
     /// The last durable [`Persistent::Scrub`]: how far the scrub has come.
     pub scrub: Bytes,
+    /// The last durable [`Persistent::Level`]; empty after an older release.
+    pub level: Bytes,
+    /// Whether no node has ever run with this data directory.
+    pub is_first_start: bool,
     /// All segments in the store.
     pub segments: Vec<RecoveredSegment>,
 }
@@ -565,13 +563,5 @@ mod tests {
         let view = |numbers: &[u8]| View { peers: numbers.iter().map(|number| (node(*number), peer(true))).collect() };
         let expected = [(node(1), peer(false)), (node(2), peer(true)), (node(3), peer(true))];
         assert_eq!(view(&[2, 3]).following(&view(&[1, 2])), expected);
-    }
-
-    #[test]
-    fn a_peer_without_a_common_version_is_away() {
-        let said = Arc::new(Announcement { versions: "7-8".parse().unwrap(), ..Announcement::default() });
-        let peer = Peer { live: true, boot: Boot::from_bytes([1; 16]), said };
-        assert!(peer.clone().heard_with("8-9".parse().unwrap()).live);
-        assert!(!peer.heard_with("5-6".parse().unwrap()).live);
     }
 }

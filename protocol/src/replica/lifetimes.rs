@@ -19,7 +19,7 @@ pub(super) struct Lifetimes {
     source: [u8; 16],
     /// The classes of each tenant, apart from the default one.
     used: BTreeMap<String, BTreeSet<Class>>,
-    /// Whether `used` is complete, and all members end deletions by it. If not, each tenant counts as using all classes.
+    /// Whether `used` is complete. If not, each tenant counts as using all classes.
     is_by_tenant: bool,
     /// The rows that make room.
     pub(super) forgotten: BTreeSet<DeletionId>,

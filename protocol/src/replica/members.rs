@@ -19,9 +19,8 @@ use crate::id::{Boot, NodeId};
 use crate::member::{self, MemberRow, MemberState, MemberTable};
 use crate::placement::{self, Place, Shed};
 use crate::query::Heads;
-use crate::segment::{Class, SegmentId};
+use crate::segment::SegmentId;
 use crate::time::{Instant, Timestamp};
-use crate::version::DiskFormat;
 
 mod absences;
 mod departures;
@@ -308,25 +307,6 @@ impl Members {
 
     pub(super) fn is_live(&self, node: NodeId) -> bool {
         self.peer(node).is_some_and(|peer| peer.live)
-    }
-
-    /// Returns the newest format that a peer reads, or the oldest one if it has not announced anything.
-    pub(super) fn format_of(&self, node: NodeId) -> DiskFormat {
-        self.peer(node).map_or(DiskFormat::Two, |peer| peer.said.versions.format())
-    }
-
-    /// Tells whether a peer can read all extents of this node. Others receive the batches of an extent instead.
-    pub(super) fn reads_extents(&self, node: NodeId) -> bool {
-        self.peer(node).is_some_and(|peer| peer.said.versions.read_all_extents())
-    }
-
-    /// Tells whether a peer would keep a segment as long as its class demands. Older releases apply `mesh.retention` to
-    /// all classes, or do not wait for the archive, so no node may rely on their copies.
-    pub(super) fn keeps(&self, context: &Context, node: NodeId, segment: &SegmentId) -> bool {
-        if context.is_archived(segment.class()) {
-            return self.peer(node).is_some_and(|peer| peer.said.versions.know_archives());
-        }
-        segment.class() == Class::DEFAULT || self.peer(node).is_some_and(|peer| peer.said.versions.know_policies())
     }
 
     /// Tells whether a member is up and has not announced that it is stopping.

@@ -14,7 +14,6 @@ use super::segments::Segment;
 use crate::archive::{
     Batches, EMPTY_KEY, Expected, Hour, ID_KEY, Keep, Offloaded, Outcome, Reading, Registered, Role, Step, UPLOAD_BYTES,
 };
-use crate::id::NodeId;
 use crate::segment::{SegmentId, Window};
 use crate::seq_set::SeqSet;
 use crate::time::{Instant, TimeRange, Timestamp};
@@ -34,8 +33,6 @@ pub struct ArchiveStatus {
     pub offloaded_hours: u64,
     /// For how long steps have failed, and the last reason.
     pub failure: Option<(Duration, String)>,
-    /// A member whose release neither reads the archive nor waits for it.
-    pub older_member: Option<NodeId>,
 }
 
 /// The work that one hour needs.
@@ -114,7 +111,6 @@ impl Replica {
             is_needed: self.has_archive() || context.classes.has_archive(),
             offloaded_hours: hours,
             failure: self.archiving.failure(context),
-            older_member: self.member_without_archive().filter(|_| context.classes.has_archive()),
             ..ArchiveStatus::default()
         };
         for (id, segment) in self.archived_segments() {

@@ -16,7 +16,6 @@ use crate::member::{MemberRow, MemberState};
 use crate::placement;
 use crate::segment::SegmentId;
 use crate::time::Instant;
-use crate::version::Versions;
 
 /// The measurements and timers of this module.
 #[derive(Debug, Default)]
@@ -153,18 +152,12 @@ impl Replica {
         held
     }
 
-    /// Tells whether this node may change the placement: it knows its state, and all members would follow.
+    /// Tells whether this node knows its state well enough to change the placement.
     fn may_move(&self) -> bool {
-        let (members, me) = (&self.members, self.context.id);
-        let follows = |versions: Versions| Versions::PRESENT.common(versions).is_some_and(|version| version >= 6);
-        let mut others = members.table().members().filter(|row| row.node != me);
         self.stop.is_none()
-            && members.mine().state == MemberState::Joined
-            && members.is_mine_published()
+            && self.members.mine().state == MemberState::Joined
+            && self.members.is_mine_published()
             && self.segments.is_loaded()
-            && follows(self.context.config.versions)
-            && others
-                .all(|row| row.has_released() || members.peer(row.node).is_some_and(|it| follows(it.said.versions)))
     }
 
     fn pressure(&self) -> Pressure {

@@ -8,7 +8,6 @@ use super::Replica;
 use super::interface::Persistent;
 use super::segments::Segment;
 use crate::codec;
-use crate::id::NodeId;
 use crate::policy::{PolicyLimit, PolicyRow};
 use crate::retention::{DEFAULT_NAME, Definition, Definitions, Shortage, Terms};
 use crate::segment::{Class, SegmentId, Window};
@@ -67,12 +66,6 @@ pub struct PendingTerms {
 /// Why a class cannot be defined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ClassError {
-    /// A member would ignore the class.
-    #[error("node {} runs an older release, which knows no retention classes; upgrade it first", .0.short())]
-    OlderMember(NodeId),
-    /// A member would delete records that the archive lacks, and leave the archive out of its answers.
-    #[error("node {} runs an older release, which knows no archive; upgrade it first", .0.short())]
-    NoArchive(NodeId),
     /// All numbers are taken.
     #[error("the mesh has its maximum of 255 retention classes; use one of them")]
     TooMany,
@@ -87,13 +80,6 @@ impl Replica {
     pub fn define_class(&self, name: &str, mut wanted: Terms) -> Result<PolicyRow, ClassError> {
         let (table, definitions) = (self.policies.table(), Definitions::of(self.policies.table()));
         let (class, known) = (definitions.number_for(name).ok_or(ClassError::TooMany)?, definitions.named(name));
-        if let (None, Some(node)) = (known, self.older_member()) {
-            return Err(ClassError::OlderMember(node));
-        }
-        let is_turned_on = wanted.archive.is_some() && known.is_none_or(|known| known.wanted.archive.is_none());
-        if let Some(node) = self.member_without_archive().filter(|_| is_turned_on) {
-            return Err(ClassError::NoArchive(node));
-        }
         if class == Class::DEFAULT {
             wanted.retention = Terms::UNLIMITED.retention;
         }
@@ -193,24 +179,11 @@ impl Replica {
         eviction.into_iter().flatten().chain(report.flatten()).collect()
     }
 
-    /// Tells whether this node has a good clock and current budgets, and whether all members would report an eviction.
+    /// Tells whether this node has a good clock and current budgets.
     fn may_evict(&self) -> bool {
         let context = &self.context;
         let is_informed = self.policies.is_settled(context) && !self.expiry.awaits_peers(context, &self.members);
-        is_informed
-            && !self.awaits_states()
-            && context.sure.doubt(context.now).is_none()
-            && self.older_member().is_none()
-    }
-
-    fn older_member(&self) -> Option<NodeId> {
-        let older = self.members.peers().filter(|(_, peer)| peer.boot.is_some() && !peer.said.versions.know_policies());
-        older.map(|(node, _)| node).find(|node| self.members.is_member(*node))
-    }
-
-    pub(super) fn member_without_archive(&self) -> Option<NodeId> {
-        let older = self.members.peers().filter(|(_, peer)| peer.boot.is_some() && !peer.said.versions.know_archives());
-        older.map(|(node, _)| node).find(|node| self.members.is_member(*node))
+        is_informed && !self.awaits_states() && context.sure.doubt(context.now).is_none()
     }
 
     /// Returns how full the fullest budget is, in percent.

@@ -14,7 +14,6 @@ use crate::deletion::{Deletion, DeletionId, ROWS_MAX};
 use crate::id::NodeId;
 use crate::member::MemberRow;
 use crate::segment::SegmentId;
-use crate::version::DiskFormat;
 
 /// A delete request that applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,8 +54,6 @@ pub enum Remains {
     Away,
     /// The node is away, and has departed without an operator's word.
     GivenUp,
-    /// The node runs a release that cannot erase.
-    OlderRelease,
 }
 
 impl Replica {
@@ -68,11 +65,7 @@ impl Replica {
 
     /// Fails if no erasure can be ordered now.
     pub fn check_erasable(&self) -> Result<(), ErasureError> {
-        match self.member_without_erasure() {
-            Some(node) => Err(ErasureError::OlderMember(node)),
-            None if self.deletions.table().is_full() => Err(ErasureError::Full),
-            None => Ok(()),
-        }
+        if self.deletions.table().is_full() { Err(ErasureError::Full) } else { Ok(()) }
     }
 
     /// Returns the requests of a tenant that apply, the oldest first.
@@ -119,7 +112,6 @@ impl Replica {
     fn remains_on(&self, row: &MemberRow, digest: [u8; 16]) -> Option<Remains> {
         let (erased, disk) = match self.members.peer(row.node).filter(|peer| peer.live) {
             _ if row.node == self.context.id => (self.erased(), self.disk.state()),
-            Some(peer) if peer.said.versions.format() < DiskFormat::Six => return Some(Remains::OlderRelease),
             Some(peer) => (peer.said.erased, peer.said.disk),
             None if planted!(ForgottenUnfinished) => return None,
             None if row.is_given_up() => return Some(Remains::GivenUp),
@@ -134,13 +126,11 @@ impl Replica {
     }
 
     pub(super) fn tick_deletions(&mut self) {
-        let can_erase = self.context.config.versions.format() >= DiskFormat::Six;
-        let is_by_tenant =
-            can_erase && self.policies.is_settled(&self.context) && self.member_without_erasure().is_none();
+        let is_by_tenant = self.policies.is_settled(&self.context);
         self.deletions.lifetimes.adopt(&self.context, self.policies.table(), is_by_tenant);
         self.deletions.tick(&mut self.context, &self.members);
         self.erasures.tick(&mut self.context, &self.deletions, &self.segments);
-        if can_erase && self.deletions.are_known() {
+        if self.deletions.are_known() {
             self.requests.tick(&mut self.context, self.deletions.table());
             self.finish_erasures();
             self.order_erasure();
@@ -217,14 +207,6 @@ impl Replica {
         self.deletions.table().entries().filter(|(_, row)| row.is_erasure()).map(|(id, _)| id)
     }
 
-    /// Returns a member that is known to run a release without erasures.
-    fn member_without_erasure(&self) -> Option<NodeId> {
-        let mut known = self.members.peers().filter(|(_, peer)| peer.boot.is_some());
-        let older =
-            known.find(|(node, peer)| peer.said.versions.format() < DiskFormat::Six && self.members.is_member(*node));
-        older.map(|(node, _)| node)
-    }
-
     /// Returns the digest of the erasures whose records this node neither has nor is uploading, or zeros.
     pub(super) fn erased(&self) -> [u8; 16] {
         Some(self.erasures.done(&self.context)).filter(|digest| !self.archiving.predates(*digest)).unwrap_or_default()
@@ -237,9 +219,6 @@ pub enum ErasureError {
     /// The deletion is unknown or cancelled.
     #[error("the delete request is unknown or cancelled")]
     Unknown,
-    /// A member could neither erase its copies nor receive erased batches.
-    #[error("member {0} runs a release that cannot erase records")]
-    OlderMember(NodeId),
     /// The table of deletions is full.
     #[error("there are {ROWS_MAX} delete requests and erasures already")]
     Full,

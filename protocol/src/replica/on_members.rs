@@ -16,6 +16,7 @@ impl Replica {
         for (node, seen) in news {
             is_ability_changed |= node != self.context.id && self.on_peer(node, seen);
         }
+        self.follow_level();
         self.members.exchange(&mut self.context);
         if !self.members.is_known() && self.members.is_table_shared() {
             // A peer has the same table, so it has this node's row. The peer's message about this may have been lost.
@@ -27,7 +28,9 @@ impl Replica {
     }
 
     /// Handles what gossip says about a peer. Tells whether the set of nodes that can take batches may have changed.
-    fn on_peer(&mut self, node: NodeId, seen: Peer) -> bool {
+    fn on_peer(&mut self, node: NodeId, mut seen: Peer) -> bool {
+        // A refused peer counts as away.
+        seen.live &= self.levels().with(seen.said.levels).is_ok();
         let boot = self.members.boot(node);
         let heard = self.members.hear(&mut self.context, node, seen);
         if self.members.boot(node) != boot {
@@ -210,7 +213,7 @@ impl Replica {
             fill: self.fill(),
             settled,
             damaged: self.is_damaged(),
-            versions: self.context.config.versions,
+            levels: self.levels(),
             clock_unconfirmed: !self.context.sure.is_trusted(self.context.now),
         }
     }

@@ -35,6 +35,7 @@ impl Replica {
             Persistent::Absences => self.members.on_absences_persisted(&self.context, outcome.is_ok()),
             Persistent::Requests => self.requests.saved.on_written(&self.context, outcome.is_ok()),
             Persistent::Scrub => self.scrub.saved.on_written(&self.context, outcome.is_ok()),
+            Persistent::Level => self.on_level_persisted(outcome.is_ok()),
             Persistent::Deletions => self.deletions.on_persisted(&mut self.context, outcome.is_ok()),
         }
     }

@@ -47,9 +47,7 @@ impl Replica {
         // Tables are compared only with live peers, and gossip finds them one after the other.
         let has_policies = self.policies.is_reconciled() && self.deletions.is_start_noticed(&self.context);
         let is_unexamined = |(row, saved): (&MemberRow, Option<bool>)| saved.is_none() && !self.knows_takers(row);
-        // A simulated older release never gets the policies.
-        let awaits_policies = !has_policies && self.context.config.versions.know_policies();
-        self.is_rewound() || (awaits_policies && self.stops().any(is_unexamined))
+        self.is_rewound() || (!has_policies && self.stops().any(is_unexamined))
     }
 
     /// Notes which batches of a segment a peer has.

@@ -162,11 +162,7 @@ impl Replica {
     fn choose_takers(&self, id: &SegmentId, confirmed: &[NodeId], lacking: Option<usize>) -> Vec<NodeId> {
         let Some(stop) = &self.stop else { return Vec::new() };
         let (members, order) = (&self.members, self.facts().order(id));
-        let able = order
-            .all()
-            .iter()
-            .copied()
-            .filter(|node| members.is_able(*node) && members.keeps(&self.context, *node, id));
+        let able = order.all().iter().copied().filter(|node| members.is_able(*node));
         let Some(lacking) = lacking else { return stop.choose(&self.context, able).into_iter().collect() };
         let is_taker = |node: &NodeId| members.has_weight(*node) && members.is_staying(*node);
         stop.choose_several(&self.context, able.filter(is_taker).filter(|node| !confirmed.contains(node)), lacking)

@@ -48,7 +48,7 @@ pub enum Durability {
 
 impl Shared for PolicyTable {
     fn other_digest(&self, said: &Announcement) -> Option<[u8; 16]> {
-        (said.policies != self.digest() && said.versions.know_policies()).then_some(said.policies)
+        (said.policies != self.digest()).then_some(said.policies)
     }
 }
 

@@ -17,7 +17,7 @@ use super::peer_map::PeerMap;
 use super::scope::{Facts, Scope};
 use super::segments::Segment;
 use crate::id::NodeId;
-use crate::segment::{Class, SegmentId, Window};
+use crate::segment::{SegmentId, Window};
 use crate::seq_set::SeqSet;
 
 mod duties;
@@ -159,9 +159,7 @@ impl Push {
     /// Returns the batches of a segment that still have to reach a peer, including those on their way.
     fn owed(&self, facts: Facts<'_>, journal: &Journal, segment: &SegmentId, peer: NodeId) -> SeqSet {
         // Send nothing from an expired segment: peers with correct clocks would refuse it.
-        let is_past = |class| is_past_elsewhere(facts.context, class, segment.window);
-        let is_refused = !facts.members.keeps(facts.context, peer, segment) && is_past(Class::DEFAULT);
-        if is_past(segment.class()) || is_refused || self.is_too_old_for(facts, segment, peer) {
+        if is_past_elsewhere(facts.context, segment.class(), segment.window) {
             return SeqSet::new();
         }
         let duties = self.outgoing.get(segment).map(|outgoing| &outgoing.duties[..]).unwrap_or_default();
@@ -173,14 +171,6 @@ impl Push {
             Duty::Urgent => own.held.intersection(&journal.waiting_for(segment)),
         };
         due.difference(&own.held_by(facts.members, peer))
-    }
-
-    /// Tells whether a peer that knows no archive refuses a segment, because its time on the nodes is over.
-    fn is_too_old_for(&self, facts: Facts<'_>, segment: &SegmentId, peer: NodeId) -> bool {
-        let context = facts.context;
-        context.is_archived(segment.class())
-            && !facts.members.keeps(context, peer, segment)
-            && segment.is_expired(context.certain(), context.retention_on_nodes(segment.class()))
     }
 
     /// Returns how many batches and bytes a peer still has to get from this node. For a holder that is away, this is

@@ -195,8 +195,7 @@ fn offer(scope: &mut Scope<'_>, extent: ExtentId, bytes: u64) {
         let members = facts.members;
         segment.is_equal_at(members, node) || segment.held_by(members, node).is_superset(&seqs)
     };
-    let can_take = |node: NodeId| facts.members.is_live(node) && facts.members.reads_extents(node);
-    let is_taker = |node: &NodeId| *node != facts.context.id && holds(*node) && can_take(*node);
+    let is_taker = |node: &NodeId| *node != facts.context.id && holds(*node) && facts.members.is_live(*node);
     let takers: Vec<_> = facts.order(&extent.segment).holders().iter().copied().filter(is_taker).collect();
     for node in takers {
         scope.context.send(node, Message::Offer { extent, bytes });

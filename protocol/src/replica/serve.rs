@@ -131,7 +131,7 @@ impl Serving {
             };
             let Some(own) = scope.segments.find(&segment) else { continue };
             let wanted = wanted.intersection(&own.held);
-            let extent = own.extent_within(segment, &wanted).filter(|_| scope.members.reads_extents(to));
+            let extent = own.extent_within(segment, &wanted);
             if wanted.is_empty() || (is_extent && extent.is_none()) {
                 continue;
             }
@@ -149,13 +149,7 @@ impl Serving {
             self.last = Some(to);
             scope.context.output(match extent {
                 Some(extent) => Output::SendExtent { to, extent, purpose: Purpose::Repair },
-                None => Output::SendBatches {
-                    to,
-                    segment,
-                    seqs,
-                    purpose: Purpose::Repair,
-                    format: scope.members.format_of(to),
-                },
+                None => Output::SendBatches { to, segment, seqs, purpose: Purpose::Repair },
             });
             return;
         }

@@ -10,6 +10,7 @@ use super::classes::Classes;
 use super::expiry::Expiry;
 use super::interface::{Persistent, Recovered};
 use super::members::Absences;
+use super::on_rise::Rise;
 use super::requests::Requests;
 use super::scrub::Scrub;
 use super::share::Share;
@@ -75,6 +76,7 @@ impl Persistent {
             Self::Absences => Absences::decodes(bytes),
             Self::Requests => Requests::decodes(bytes),
             Self::Scrub => Scrub::decodes(bytes),
+            Self::Level => Rise::decodes(bytes),
             Self::Deletions => DeletionTable::decode(bytes).is_ok(),
         }
     }

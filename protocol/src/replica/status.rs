@@ -13,7 +13,6 @@ use super::segments::Segment;
 use crate::deletion::DeletionTable;
 use crate::duty;
 use crate::id::{Boot, NodeId};
-use crate::level::Level;
 use crate::member::{MemberRow, MemberState, MemberTable};
 use crate::merkle::Digest;
 use crate::policy::PolicyTable;
@@ -21,7 +20,6 @@ use crate::query::{self, Heads, OwnScan, SurveyAnswer, SurveyRow};
 use crate::segment::{Class, SegmentId, Window};
 use crate::seq_set::SeqSet;
 use crate::time::{Instant, Now, TimeRange};
-use crate::version::DiskFormat;
 
 /// The state of one member, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +30,7 @@ pub struct MemberStatus {
     pub state: MemberState,
     /// Whether it is up.
     pub live: bool,
-    /// Whether this node refuses the member, because the two nodes have no message version in common. A refused member
+    /// Whether this node refuses the member, because the two nodes have no level in common. A refused member
     /// counts as away.
     pub refused: bool,
     /// Since when the member has been up or away; none for this node.
@@ -129,28 +127,6 @@ impl Replica {
         self.context.id
     }
 
-    /// Returns the level of the mesh.
-    pub fn level(&self) -> Level {
-        self.context.level
-    }
-
-    /// Returns the message version to use with a peer: the highest one that both nodes speak. If there is none, this
-    /// node refuses the peer.
-    pub fn version_with(&self, peer: NodeId) -> Option<u8> {
-        let ours = self.context.config.versions;
-        if planted!(NewestVersionAlways) {
-            return Some(ours.most());
-        }
-        ours.common(self.members.peer(peer).map(|peer| peer.said.versions).unwrap_or_default())
-    }
-
-    /// Returns the newest disk format that all members read. A member that has not announced anything since this node
-    /// started may read only the oldest one.
-    pub fn common_format(&self) -> DiskFormat {
-        let others = self.members.table().members().filter(|row| row.node != self.context.id);
-        others.map(|row| self.members.format_of(row.node)).min().unwrap_or(DiskFormat::PRESENT)
-    }
-
     /// Returns the rows of the member table, including this node's. Leaves out the nodes that left at their stop, unless
     /// gossip has mentioned them lately.
     pub fn members(&self) -> Vec<MemberStatus> {
@@ -169,7 +145,7 @@ impl Replica {
             node: row.node,
             state: row.state,
             live: is_self || peer.is_some_and(|peer| peer.live && !has_exited),
-            refused: peer.is_some_and(|peer| peer.boot.is_some()) && self.version_with(row.node).is_none(),
+            refused: self.level_with(row.node).is_err(),
             since: peer.map(|peer| peer.since),
             zone: row.zone.clone(),
             weight: row.weight,
@@ -357,7 +333,7 @@ impl Replica {
 
 /// For the roster of duties.
 impl Replica {
-    /// Returns the members that can lead duties: those that are live, do not stop, and run a release that knows duties.
+    /// Returns the members that can lead duties: those that are live and do not stop.
     pub fn duty_view(&self, now: Now) -> duty::View {
         let (mut members, mut is_whole) = (Vec::new(), true);
         let others = self.members.table().members().filter(|row| row.node != self.context.id && !row.is_stopped());
@@ -367,7 +343,7 @@ impl Replica {
             } else {
                 let peer = self.members.peer(row.node).filter(|_| self.members.is_staying(row.node));
                 is_whole &= peer.is_some();
-                let peer = peer.filter(|peer| !peer.said.clean && self.version_with(row.node) >= Some(duty::VERSION));
+                let peer = peer.filter(|peer| !peer.said.clean);
                 let Some((peer, boot)) = peer.and_then(|peer| Some((peer, peer.boot?))) else { continue };
                 let clock = peer.said.at.map(|at| at.saturating_add(now.instant.since(peer.told_at)));
                 (boot, clock, !peer.said.clock_unconfirmed)

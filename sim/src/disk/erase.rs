@@ -96,6 +96,6 @@ impl DiskBatch {
 }
 
 /// Returns the erased records of a frame.
-pub(crate) fn erased_in(frame: &BatchFrame) -> u8 {
+pub(super) fn erased_in(frame: &BatchFrame) -> u8 {
     frame.body.first().copied().unwrap_or(0)
 }

@@ -19,8 +19,8 @@ pub fn archive_twin(seed: u64) -> Option<u64> {
 pub(super) fn add(plan: &mut Plan) {
     let is_usual = plan.spec.seed >= USUAL_SEEDS_FROM;
     let is_drawn = if is_usual { plan.spec.seed % 5 < 2 } else { plan.spec.seed >= ARCHIVE_SEEDS_FROM };
-    // Older releases refuse an archive, and repair is needed as for all classes.
-    if !is_drawn || plan.has_several_releases() || plan.stays_disabled {
+    // Repair is needed as for all classes.
+    if !is_drawn || plan.has_only_releases() || plan.stays_disabled {
         return;
     }
     let (spec, until) = (&mut plan.spec, plan.healed_at.as_millis() as u64);

@@ -14,7 +14,7 @@ pub(super) fn add(plan: &mut Plan) {
     if plan.stays_disabled || rng.random_bool(0.5) {
         return;
     }
-    let is_mixed = plan.has_several_releases();
+    let is_mixed = plan.has_only_releases();
     let (spec, until) = (&mut plan.spec, plan.healed_at);
     let count = spec.nodes.len() as u16;
     // Data can move only if there are more nodes than copies.
@@ -32,7 +32,6 @@ pub(super) fn add(plan: &mut Plan) {
         copies: rng.random_range(1..=2),
         ..Load::default()
     });
-    // Older releases do not know the policies by which nodes shed.
     if is_mixed {
         return;
     }

@@ -10,8 +10,7 @@ use crate::spec::Fault;
 
 pub(super) fn add(plan: &mut Plan) {
     let mut rng = ChaCha8Rng::seed_from_u64(plan.spec.seed.rotate_left(16));
-    // Older releases receive no erased batches, so a mesh with them would not converge.
-    if plan.has_several_releases() || rng.random_bool(0.1) {
+    if plan.has_only_releases() || rng.random_bool(0.1) {
         return;
     }
     let (count, until) = (plan.spec.nodes.len() as u16, plan.healed_at.as_millis() as u64);

@@ -11,7 +11,7 @@ use super::Plan;
 use crate::spec::Fault;
 
 pub(super) fn add(plan: &mut Plan) {
-    let is_mixed = plan.has_several_releases();
+    let is_mixed = plan.has_only_releases();
     let (spec, until) = (&mut plan.spec, plan.healed_at.as_millis() as u64);
     let (mut rng, count) = (ChaCha8Rng::seed_from_u64(!spec.seed), spec.nodes.len() as u16);
     for _ in 0..rng.random_range(2..20) {
@@ -19,7 +19,6 @@ pub(super) fn add(plan: &mut Plan) {
         spec.timeline
             .push((Duration::from_millis(rng.random_range(1_500..until)), Fault::Policy { node, key, removes }));
     }
-    // A mesh with classes and older releases keeps surplus copies, so it never becomes idle.
     // After a class was widened, only repair restores the copies that some nodes have deleted.
     if is_mixed || plan.stays_disabled {
         return;

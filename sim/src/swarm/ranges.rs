@@ -16,5 +16,7 @@ pub const ARCHIVE_SEEDS_FROM: u64 = 5_000_000_000_000;
 pub const USUAL_SEEDS_FROM: u64 = 10_000_000_000_000;
 /// The first seed from which every fourth simulation has tiny pages and rates.
 pub const PAGE_SEEDS_FROM: u64 = 10_001_000_000_000;
+/// The seeds in which the level can rise, and meshes with several releases have all other kinds of faults.
+pub const LEVEL_SEEDS: std::ops::Range<u64> = 10_003_500_000_000..FORWARDER_SEEDS_FROM;
 /// The first seed whose simulation has only forwarders as its clients.
 pub const FORWARDER_SEEDS_FROM: u64 = 10_000_000_000_000_000;

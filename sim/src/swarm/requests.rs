@@ -10,8 +10,7 @@ use crate::spec::Fault;
 
 pub(super) fn add(plan: &mut Plan) {
     let mut rng = ChaCha8Rng::seed_from_u64(plan.spec.seed.rotate_left(24));
-    // Older releases receive no erased batches, so a mesh with them would not converge.
-    if plan.has_several_releases() {
+    if plan.has_only_releases() {
         return;
     }
     plan.spec.config.cancel_period = Duration::from_secs(rng.random_range(5..15));

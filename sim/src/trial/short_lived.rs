@@ -17,10 +17,7 @@ pub(super) fn check(world: &mut World) -> Result<(), String> {
         let row = |index| world.hosts[&node(index)].replica.as_ref().map(|replica| replica.row());
         world.indices().find(|index| row(*index).is_some_and(|row| row.state == MemberState::Joined && is_wanted(row)))
     };
-    // Older releases cannot confirm the segments of retention classes.
-    let is_uniform = world.hosts.values().all(|host| host.versions.know_policies());
-    let (Some(going), Some(staying), true) = (joined(|row| row.weight == 0), joined(|row| row.weight > 0), is_uniform)
-    else {
+    let (Some(going), Some(staying)) = (joined(|row| row.weight == 0), joined(|row| row.weight > 0)) else {
         return Ok(());
     };
     let table = |world: &World| world.hosts[&node(staying)].replica.as_ref().expect("it runs").members_table().clone();

@@ -65,6 +65,7 @@ impl World {
         self.check_erasures();
         self.check_archive();
         self.check_removals();
+        self.check_levels();
         let rewound = self.hosts.values().find(|host| host.replica.as_ref().is_some_and(|it| it.is_rewound()));
         self.oracle
             .broken

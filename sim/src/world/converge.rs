@@ -49,9 +49,11 @@ impl World {
         if members.any(|(_, replica)| Some(holding(replica)) != deleted) {
             return Some("deletion tables differ".into());
         }
-        let sharing = running.iter().filter(|(node, _)| self.hosts[node].versions.know_policies());
-        if sharing.map(|(_, replica)| replica.policies().digest()).collect::<BTreeSet<_>>().len() > 1 {
+        if running.iter().any(|(_, replica)| replica.policies().digest() != first.policies().digest()) {
             return Some("policy tables differ".into());
+        }
+        if running.iter().any(|(_, replica)| replica.level() != first.level()) {
+            return Some("levels differ".into());
         }
         // Segments that are about to expire may differ, because nodes do not compare them.
         let lives = |segment: &SegmentId| !self.is_expiring(segment);

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use logmesh_protocol::member::{Mark, MemberRow};
 use logmesh_protocol::replica::{Input, Recovered};
 use rand::RngExt;
 
@@ -66,10 +65,7 @@ impl World {
     pub(super) fn are_takers_known(&self) -> bool {
         let mut replaced =
             self.hosts.values().filter(|host| host.replaced_at > 0).filter_map(|host| host.replica.as_ref());
-        // An older release names no takers, and that stays so when it is retired.
-        let is_older = |row: &MemberRow| self.hosts.get(&row.node).is_some_and(|host| !host.versions.know_policies());
-        let relies = |row: &MemberRow| row.relies_on_takers() || (row.mark == Some(Mark::Retired) && is_older(row));
-        replaced.all(|it| it.members_table().rows().all(|row| !relies(row) || it.knows_takers(row)))
+        replaced.all(|it| it.members_table().rows().all(|row| !row.relies_on_takers() || it.knows_takers(row)))
     }
 
     fn replace_disk(&mut self, index: u16, disk: Disk, lost: CopyState) {

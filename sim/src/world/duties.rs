@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use logmesh_protocol::duty::{self, Duty, Message, Output, Roster, Turn, TurnId};
+use logmesh_protocol::duty::{Duty, Message, Output, Roster, Turn, TurnId};
 use logmesh_protocol::id::Boot;
 use logmesh_protocol::time::Instant;
 use rand::RngExt;
@@ -166,8 +166,7 @@ impl World {
         self.schedule(TICK, ScheduledEvent::Duty(Box::new(Event::Tick)));
         for index in self.indices() {
             let host = &self.hosts[&node(index)];
-            let knows_duties = host.versions.contains(duty::VERSION);
-            if host.replica.is_some() && knows_duties && self.hosts.paused_until(index) <= self.nanos {
+            if host.replica.is_some() && self.hosts.paused_until(index) <= self.nanos {
                 self.start_roster(index);
                 self.update_roster(index);
                 self.drive_roster(index);

@@ -157,7 +157,7 @@ impl World {
                 self.exempt(node, Duration::ZERO);
             }
             Fault::Drift { node, per_million } => self.host(node).clock.set_drift(now, per_million),
-            Fault::InstallRelease { node, versions } => self.host(node).config.versions = versions,
+            Fault::InstallRelease { node, release } => self.host(node).config.levels = release,
             ref other => unreachable!("{other:?} was dealt with before"),
         }
     }

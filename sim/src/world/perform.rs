@@ -3,13 +3,11 @@
 
 use std::time::Duration;
 
-use logmesh_protocol::codec::DecodeError;
 use logmesh_protocol::id::{Boot, NodeId};
 use logmesh_protocol::message::{self, Intent, Message};
 use logmesh_protocol::replica::{Event, Input, Output, Persistent, Replica};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::time::Instant;
-use logmesh_protocol::version::Versions;
 
 use super::archive::Phase;
 use super::{ScheduledEvent, World, slot_of};
@@ -19,19 +17,13 @@ use crate::network::{Packet, draw, nanos};
 impl World {
     pub(super) fn on_arrival(&mut self, from: NodeId, to: NodeId, packet: Packet) {
         self.mark(&[1, packet.bytes()]);
-        let (theirs, ours) = (self.hosts[&from].versions, self.hosts[&to].versions);
-        if ours.common(theirs).is_none() {
-            // Nodes without a common version do not connect.
+        if !self.connects(from, to, &packet) {
             return;
         }
         let input = match packet {
-            Packet::Message(bytes) => match decode(ours, &bytes) {
-                Some(Ok(message)) => Input::Message { from, message },
-                Some(Err(error)) => {
-                    self.oracle.broken.push(format!("messages can be decoded: {error}"));
-                    return;
-                }
-                None => return,
+            Packet::Message(bytes) => match message::decode(&bytes) {
+                Ok(message) => Input::Message { from, message },
+                Err(error) => return self.oracle.broken.push(format!("messages can be decoded: {error}")),
             },
             Packet::Batches(frames) => Input::Batches { from, frames },
             Packet::Extent(extent) => Input::Extent { from, extent: extent.id, bytes: extent.content },
@@ -137,6 +129,7 @@ impl World {
                     let host = &mut self.hosts[&id];
                     host.exempt_until = host.exempt_until.max(self.nanos);
                 }
+                Event::LevelRose(_) => self.check_rise(id),
                 Event::Departed(other) => self.on_departed(id, other),
                 _ => {}
             }
@@ -239,9 +232,9 @@ impl World {
                 let takes = if work.is_write() { host.quality.fsync } else { host.quality.read };
                 let more = if matches!(work, DiskTask::Output(Output::Drop(_))) { host.drop_slowness } else { 0 };
                 let rng = match work {
-                    DiskTask::Output(Output::Purge(_) | Output::Persist { what: Persistent::Requests, .. }) => {
-                        &mut self.random.purges
-                    }
+                    DiskTask::Output(
+                        Output::Purge(_) | Output::Persist { what: Persistent::Requests | Persistent::Level, .. },
+                    ) => &mut self.random.purges,
                     _ => &mut self.random.disk,
                 };
                 let wait = draw(takes, rng) + Duration::from_nanos(host.slowness + more);
@@ -316,17 +309,6 @@ impl World {
     }
 }
 
-/// Decodes a message on a node that speaks `versions`. Returns `None` if the node does not speak the version of the
-/// message. This happens after the release of the node has changed, until the sender learns of the change.
-fn decode(versions: Versions, bytes: &[u8]) -> Option<Result<Message, DecodeError>> {
-    let version = *bytes.first()?;
-    if !versions.contains(version) {
-        return None;
-    }
-    // Simulated future releases use the newest existing format, but with their own version number.
-    let known = version.min(Versions::PRESENT.most());
-    Some(if known == version { message::decode(bytes) } else { message::decode(&[&[known], &bytes[1..]].concat()) })
-}
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// The first seed whose hosts coalesce extents. Lower seeds keep their simulations.

@@ -8,7 +8,6 @@ use logmesh_protocol::replica::BalanceStatus;
 use logmesh_protocol::retention::{DEFAULT_NAME, Terms};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_protocol::version::Versions;
 use logmesh_sim::spec::{Fault, Latency, LinkQuality, Spec};
 use logmesh_sim::world::{World, node};
 
@@ -44,20 +43,6 @@ fn a_small_mesh_keeps_all_copies_and_shares_the_search() {
     enter(&mut world, &[0], 1);
     assert_eq!(held(&world), [BATCHES; 3]);
     assert!(scanned(&world, 0).iter().all(|scanned| 100 * scanned <= 40 * BATCHES));
-}
-
-#[test]
-fn an_origin_keeps_its_segments_until_the_last_member_is_upgraded() {
-    let mut spec = Spec::new(1, 6, &config());
-    spec.nodes[5].versions = "3-5".parse().unwrap();
-    let mut world = World::of(&spec);
-    run_checked(&mut world, 3);
-    enter(&mut world, &[0], 2);
-    assert_eq!(held(&world)[0], BATCHES);
-    world.inject(&Fault::InstallRelease { node: 5, versions: Versions::PRESENT });
-    restart(&mut world, 5);
-    run_checked(&mut world, 40);
-    assert!(held(&world)[0] < BATCHES * 2 / 3, "{:?}", held(&world));
 }
 
 #[test]

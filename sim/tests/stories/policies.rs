@@ -8,10 +8,9 @@ use logmesh_protocol::config::Config;
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::message::Message;
 use logmesh_protocol::policy::PolicyRow;
-use logmesh_protocol::replica::{ClassError, Durability, Input};
+use logmesh_protocol::replica::{Durability, Input};
 use logmesh_protocol::retention::{Definitions, Terms, used_key};
 use logmesh_protocol::segment::{Class, Window};
-use logmesh_protocol::version::Versions;
 use logmesh_sim::spec::Fault;
 use logmesh_sim::world::{World, node};
 
@@ -219,23 +218,6 @@ fn nodes_that_lose_a_class_keep_its_segments_and_their_deletions() {
     run_checked(&mut world, 2 * NOTICE);
     assert_eq!((hours(&world), replica(&world, 0).classes().len()), (vec![10, 10, 10], 1));
     assert_eq!(replica(&world, 1).deletions().rows().count(), 1);
-}
-
-#[test]
-fn no_node_relies_on_an_older_release_for_a_class() {
-    let mut world = filled(Some(3));
-    for node in 1..3 {
-        world.inject(&Fault::InstallRelease { node, versions: Versions::UNANNOUNCED });
-        restart(&mut world, node);
-    }
-    run_checked(&mut world, 40);
-    assert!(matches!(replica(&world, 0).define_class("b", Terms::UNLIMITED), Err(ClassError::OlderMember(_))));
-    world.inject(&Fault::Leave { node: 0 });
-    run_checked(&mut world, 40);
-    assert_eq!((hours(&world)[0], replica(&world, 0).row().state.is_member()), (10, true));
-    world.inject(&Fault::Stop { node: 0 });
-    run_checked(&mut world, 20);
-    assert_eq!(world.stopped.get(&node(0)), Some(&false));
 }
 
 fn mesh(count: u16) -> World {

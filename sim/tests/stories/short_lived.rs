@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use logmesh_protocol::config::Config;
+use logmesh_protocol::level::Levels;
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
-use logmesh_protocol::version::Versions;
 use logmesh_sim::oracle::BatchPosition;
 use logmesh_sim::spec::{Fault, Spec};
 use logmesh_sim::world::{World, node};
@@ -217,9 +217,9 @@ fn isolated_hosts_of_weight_0_cannot_give_up_the_others() {
 }
 
 #[test]
-fn it_leaves_a_mesh_of_an_older_release() {
+fn it_leaves_a_mesh_of_the_previous_release() {
     let mut spec = spec(&[1, 1, 1, 0]);
-    spec.nodes[..3].iter_mut().for_each(|node| node.versions = Versions::UNANNOUNCED);
+    spec.nodes[..3].iter_mut().for_each(|node| node.release = Levels::PREVIOUS);
     let mut world = World::of(&spec);
     world.run_for(secs(3));
     write(&mut world, &[3], 10);

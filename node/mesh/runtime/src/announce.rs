@@ -9,17 +9,16 @@ use std::sync::Arc;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use logmesh_gossip::{Gossip, Snapshot};
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::level::Level;
+use logmesh_protocol::level::{Level, Levels, Mismatch};
 use logmesh_protocol::member::MEMBERS_MAX;
 use logmesh_protocol::mesh_settings::{Difference, MeshSettings};
 use logmesh_protocol::replica::{Announcement, DiskState, Fill, Peer, View};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Timestamp;
-use logmesh_protocol::version::Versions;
 use tracing::warn;
 
 use crate::facts;
-use logmesh_settings::config::{MeshWide, show_mesh_setting};
+use logmesh_settings::config::show_mesh_setting;
 
 /// Publishes the state machine's announcements by gossip.
 pub struct Announcer {
@@ -72,23 +71,22 @@ pub struct Seen {
     pub last_at: BTreeMap<SocketAddr, NodeId>,
     /// The mesh-wide settings with which those of the nodes were compared.
     pub settings: MeshSettings,
+    /// The levels of this node, with which those of the nodes were compared.
+    pub levels: Levels,
 }
 
 /// Why this node refuses a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerRefusal {
-    /// These mesh-wide settings differ. Empty if the peer's release does not announce their values.
+    /// These mesh-wide settings differ.
     Settings(Vec<Difference>),
-    /// The peer supports only these message versions, and this node supports none of them.
-    Versions(Versions),
+    /// The peer works at no level of this node.
+    Level(Mismatch),
 }
 
 impl fmt::Display for PeerRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Settings(differences) if differences.is_empty() => f.write_str(
-                "its mesh-wide settings ([mesh] in logmesh.toml) differ from ours; make them equal and restart it",
-            ),
             Self::Settings(differences) => {
                 f.write_str("its mesh-wide settings differ from ours (")?;
                 for (at, Difference { setting, ours, theirs }) in differences.iter().enumerate() {
@@ -101,11 +99,7 @@ impl fmt::Display for PeerRefusal {
                 let commands = settings.map(|setting| format!("`logmesh set {} VALUE`", setting.name()));
                 f.write_str(&commands.collect::<Vec<_>>().join(", "))
             }
-            Self::Versions(theirs) => write!(
-                f,
-                "it speaks message versions {theirs}, and this node {}; upgrade the older of the two, one release at a time",
-                Versions::PRESENT
-            ),
+            Self::Level(mismatch) => mismatch.fmt(f),
         }
     }
 }
@@ -155,53 +149,44 @@ impl Seen {
 
     /// Returns the level of messages to a peer; none if the peer is refused or unknown.
     pub fn level_with(&self, peer: NodeId) -> Option<Level> {
-        self.version_with(peer).filter(|version| *version == Level::PREVIOUS.number()).map(|_| Level::PREVIOUS)
+        self.levels.with(self.view.peers.get(&peer)?.said.levels).ok()
     }
 
     /// Returns the message version to use with a peer; none if the peer is refused or unknown.
     pub fn version_with(&self, peer: NodeId) -> Option<u8> {
-        Versions::PRESENT.common(self.view.peers.get(&peer)?.said.versions)
+        self.level_with(peer).map(Level::number)
     }
 }
 
-/// Interprets a snapshot. Refuses peers whose mesh-wide settings differ from `settings`, and peers without a common
-/// message version. Reuses what `before` says about peers whose facts have not changed.
-pub fn read(snapshot: &Snapshot, settings: &MeshSettings, before: &Seen) -> Seen {
-    let mut seen = Seen { settings: settings.clone(), ..Seen::default() };
+/// Interprets a snapshot. Refuses peers whose mesh-wide settings differ from `settings`, and peers that work at none of
+/// the `levels`. Reuses what `before` says about peers whose facts have not changed.
+pub fn read(snapshot: &Snapshot, settings: &MeshSettings, levels: Levels, before: &Seen) -> Seen {
+    let mut seen = Seen { settings: settings.clone(), levels, ..Seen::default() };
     let has_same_settings = before.settings == *settings;
     for peer in &snapshot.peers {
         // Ignore peers whose facts have not arrived yet.
-        let Some(theirs) = peer.facts.get(SETTINGS) else { continue };
+        let Some(theirs) = peer.facts.get(MESH_SETTINGS) else { continue };
         seen.facts.insert(peer.node, peer.facts.clone());
         seen.names.extend(peer.facts.get(NAME).map(|name| (peer.node, name.clone())));
         let is_same =
             has_same_settings && before.facts.get(&peer.node).is_some_and(|old| Arc::ptr_eq(old, &peer.facts));
         let known = before.view.peers.get(&peer.node).filter(|_| is_same);
-        if known.is_none()
-            && let Some(refusal) = compare_settings(settings, theirs, peer.facts.get(MESH_SETTINGS))
-        {
-            seen.refused.insert(peer.node, refusal);
-            continue;
-        }
         let said = known.map_or_else(|| Arc::new(announcement_of(&peer.facts)), |known| known.said.clone());
-        match Versions::PRESENT.common(said.versions) {
-            Some(_) => _ = seen.addresses.insert(peer.node, peer.address),
-            None => _ = seen.refused.insert(peer.node, PeerRefusal::Versions(said.versions)),
+        let mismatch = levels.with(said.levels).err();
+        if known.is_none() {
+            let differences = settings.differences(&theirs.parse().unwrap_or_default());
+            if !differences.is_empty() {
+                seen.refused.insert(peer.node, PeerRefusal::Settings(differences));
+                continue;
+            }
         }
-        let heard = Peer { live: peer.live, boot: peer.boot, said }.heard_with(Versions::PRESENT);
-        seen.view.peers.insert(peer.node, heard);
+        match mismatch {
+            None => _ = seen.addresses.insert(peer.node, peer.address),
+            Some(mismatch) => _ = seen.refused.insert(peer.node, PeerRefusal::Level(mismatch)),
+        }
+        seen.view.peers.insert(peer.node, Peer { live: peer.live && mismatch.is_none(), boot: peer.boot, said });
     }
     seen
-}
-
-/// Returns a refusal if a peer's mesh-wide settings differ. Older releases send only the `digest` of their settings.
-/// `theirs` is then `None`, and the digests are compared.
-fn compare_settings(ours: &MeshSettings, digest: &str, theirs: Option<&String>) -> Option<PeerRefusal> {
-    let Some(theirs) = theirs else {
-        return (MeshWide::of(ours).digest() != digest).then(|| PeerRefusal::Settings(Vec::new()));
-    };
-    let differences = ours.differences(&theirs.parse().unwrap_or_default());
-    (!differences.is_empty()).then_some(PeerRefusal::Settings(differences))
 }
 
 /// Tells whether the node with these facts supports changes of mesh-wide settings at run time. Older releases do not.
@@ -209,10 +194,13 @@ pub fn knows_mesh_settings(facts: &BTreeMap<String, String>) -> bool {
     facts.contains_key(MESH_SETTINGS)
 }
 
-/// Returns the facts of an announcement. [`VERSIONS`] is not among them; it is set once, at the start.
+/// Returns the facts of an announcement.
 fn facts_of(announcement: &Announcement) -> BTreeMap<String, String> {
     let hex = |digest: &[u8; 16]| HEXLOWER.encode(digest);
-    let mut facts = BTreeMap::from([(MEMBERS.to_owned(), hex(&announcement.members))]);
+    let mut facts = BTreeMap::from([
+        (MEMBERS.to_owned(), hex(&announcement.members)),
+        (LEVELS.to_owned(), announcement.levels.to_string()),
+    ]);
     if let Some(at) = announcement.at {
         facts.insert(AT.to_owned(), at.as_nanos().to_string());
     }
@@ -242,7 +230,6 @@ fn facts_of(announcement: &Announcement) -> BTreeMap<String, String> {
             facts.insert(name.to_owned(), "1".to_owned());
         }
     }
-    // Older releases ignore this fact. They treat the disk as full, because the fact `FULL` is also set.
     if announcement.disk == DiskState::Failed {
         facts.insert(DISK.to_owned(), DISK_FAILED.to_owned());
     }
@@ -261,7 +248,7 @@ fn announcement_of(facts: &BTreeMap<String, String>) -> Announcement {
         (true, Some(DISK_FAILED)) => DiskState::Failed,
         (true, _) => DiskState::Full,
     };
-    let versions = facts.get(VERSIONS).and_then(|text| text.parse().ok()).unwrap_or_default();
+    let levels = facts.get(LEVELS).and_then(|text| text.parse().ok()).unwrap_or(Levels::NONE);
     let (clean, settled, clock_unconfirmed) = (said(CLEAN), said(SETTLED), said(CLOCK_UNCONFIRMED));
     let erased = digest_of(ERASED);
     let mut percents =
@@ -279,7 +266,7 @@ fn announcement_of(facts: &BTreeMap<String, String>) -> Announcement {
         fill,
         settled,
         damaged: said(DAMAGED),
-        versions,
+        levels,
         clock_unconfirmed,
     }
 }
@@ -297,14 +284,10 @@ fn digest(hex: &str) -> Option<[u8; 16]> {
 pub const NAME: &str = "name";
 /// Maximum names to remember: those of a full mesh, and as many of earlier members.
 const NAMES_MAX: usize = 2 * MEMBERS_MAX;
-/// The gossip fact with the digest of the mesh-wide settings.
-pub(crate) const SETTINGS: &str = "settings";
-/// The gossip fact with the message versions that a node supports. Set before `SETTINGS`, so that a peer that has
-/// received the settings also has the versions. Older releases do not set this fact; they support
-/// [`Versions::UNANNOUNCED`].
-pub const VERSIONS: &str = "message_versions";
-/// The gossip fact with the values and versions of the mesh-wide settings. Set before `SETTINGS`, so that a peer that
-/// has received their digest also has the values.
+/// The gossip fact with the [`Levels`] of a node.
+pub const LEVELS: &str = "message_versions";
+/// The gossip fact with the values and versions of the mesh-wide settings. Peers ignore a node without it, so it is set
+/// after the other facts of a start.
 pub const MESH_SETTINGS: &str = "mesh_settings";
 /// The fact with the id of the archive with which a node has caught up. Empty while the node has not.
 pub const ARCHIVE_READ: &str = "archive_read";
@@ -326,8 +309,7 @@ const DISK_FAILED: &str = "failed";
 const FILL: &str = "fill";
 const SETTLED: &str = "settled";
 const DAMAGED: &str = "damaged";
-/// The gossip fact that a node sets while its peers should ignore its clock. Older releases never set it, so their
-/// clocks are never ignored.
+/// The gossip fact that a node sets while its peers should ignore its clock.
 const CLOCK_UNCONFIRMED: &str = "clock_unconfirmed";
 const HEAD: &str = "head/";
 
@@ -335,6 +317,7 @@ const HEAD: &str = "head/";
 mod tests {
     use logmesh_gossip::Peer as Gossiped;
     use logmesh_protocol::id::Boot;
+    use logmesh_settings::config::MeshWide;
 
     use super::*;
 
@@ -343,33 +326,35 @@ mod tests {
     }
 
     fn read(snapshot: &Snapshot, settings: &MeshSettings) -> Seen {
-        super::read(snapshot, settings, &Seen::default())
+        super::read(snapshot, settings, Levels::KNOWN, &Seen::default())
     }
 
     #[test]
     fn a_peer_is_read_again_only_after_its_facts_or_the_settings_have_changed() {
-        let (node, facts) = (NodeId::from_bytes([1; 32]), BTreeMap::from([(SETTINGS.to_owned(), digest())]));
+        let (node, facts) = (NodeId::from_bytes([1; 32]), started(&[]));
         let snapshot = gossiped(facts.clone());
         let first = read(&snapshot, &ours());
         let is_reused = |snapshot| {
-            Arc::ptr_eq(&super::read(snapshot, &ours(), &first).view.peers[&node].said, &first.view.peers[&node].said)
+            Arc::ptr_eq(
+                &super::read(snapshot, &ours(), Levels::KNOWN, &first).view.peers[&node].said,
+                &first.view.peers[&node].said,
+            )
         };
         assert!(is_reused(&snapshot) && !is_reused(&gossiped(facts)));
         let other = MeshWide { copies: 2, ..MeshWide::default() }.to_settings();
-        assert!(super::read(&snapshot, &other, &first).refused.contains_key(&node));
+        assert!(super::read(&snapshot, &other, Levels::KNOWN, &first).refused.contains_key(&node));
     }
 
-    fn digest() -> String {
-        MeshWide::default().digest()
+    /// Returns the facts of a node that has just started, and `more`.
+    fn started(more: &[(&str, &str)]) -> BTreeMap<String, String> {
+        let first = [(LEVELS.to_owned(), Levels::KNOWN.to_string()), (MESH_SETTINGS.to_owned(), ours().to_string())];
+        first.into_iter().chain(more.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))).collect()
     }
 
     #[test]
     fn a_refusal_names_the_setting_and_both_values() {
         let theirs = MeshWide { copies: 2, ..MeshWide::default() }.to_settings();
-        let mut facts = BTreeMap::from([
-            (SETTINGS.to_owned(), "another digest".to_owned()),
-            (MESH_SETTINGS.to_owned(), theirs.to_string()),
-        ]);
+        let mut facts = started(&[(MESH_SETTINGS, &theirs.to_string())]);
         let said = read(&gossiped(facts.clone()), &ours()).refused.values().next().unwrap().to_string();
         assert!(said.contains("its mesh.copies is 2, and ours is 3"), "{said}");
         let mut changed = theirs;
@@ -393,7 +378,7 @@ mod tests {
             fill: Fill { disk: 85, budget: 50 },
             settled: true,
             damaged: true,
-            versions: Versions::PRESENT,
+            levels: Levels::KNOWN.at(Level::PRESENT),
             clock_unconfirmed: true,
         }
     }
@@ -415,8 +400,7 @@ mod tests {
     #[test]
     fn facts_say_what_was_announced() {
         let mut facts = facts_of(&announcement());
-        facts.insert(SETTINGS.into(), digest());
-        facts.insert(VERSIONS.into(), Versions::PRESENT.to_string());
+        facts.insert(MESH_SETTINGS.into(), ours().to_string());
         let seen = read(&gossiped(facts), &ours());
         assert_eq!(*seen.view.peers[&NodeId::from_bytes([1; 32])].said, announcement());
     }
@@ -425,35 +409,37 @@ mod tests {
     fn other_settings_are_refused_and_unknown_ones_wait() {
         let mut facts = facts_of(&announcement());
         assert!(read(&gossiped(facts.clone()), &ours()).view.peers.is_empty());
-        facts.insert(SETTINGS.into(), "y".into());
+        facts.insert(MESH_SETTINGS.into(), MeshWide { copies: 2, ..MeshWide::default() }.to_settings().to_string());
         let seen = read(&gossiped(facts), &ours());
         assert!(seen.view.peers.is_empty() && seen.addresses.is_empty());
         assert_eq!(seen.refused.len(), 1);
     }
 
     #[test]
-    fn a_peer_without_a_common_message_version_is_refused_and_counts_as_away() {
+    fn a_peer_without_a_common_level_is_refused_and_counts_as_away() {
         let node = NodeId::from_bytes([1; 32]);
-        let seen = |versions: Option<&str>| {
-            let mut facts = BTreeMap::from([(SETTINGS.to_owned(), digest())]);
-            facts.extend(versions.map(|versions| (VERSIONS.to_owned(), versions.to_owned())));
-            read(&gossiped(facts), &ours())
+        let seen = |level, theirs| {
+            super::read(&gossiped(started(&[(LEVELS, theirs)])), &ours(), Levels::KNOWN.at(level), &Seen::default())
         };
-        for (versions, common) in [(None, 3), (Some("3-3"), 3), (Some("3-4"), 4), (Some("4-5"), 5), (Some("4-9"), 7)] {
-            let seen = seen(versions);
-            assert_eq!(seen.version_with(node), Some(common), "{versions:?}");
+        for (theirs, common) in [("3-7", Level::PREVIOUS), ("7-8", Level::PREVIOUS), ("8-9", Level::PRESENT)] {
+            let seen = seen(Level::PREVIOUS, theirs);
+            assert_eq!(seen.level_with(node), Some(common), "{theirs}");
             assert!(seen.view.peers[&node].live && seen.addresses.contains_key(&node) && seen.refused.is_empty());
         }
-        let seen = seen(Some("8-9"));
-        assert_eq!(seen.version_with(node), None);
-        assert!(!seen.view.peers[&node].live && seen.addresses.is_empty());
-        let said = seen.refused[&node].to_string();
-        assert!(said.contains("8-9") && said.contains(&Versions::PRESENT.to_string()), "{said}");
+        for (level, theirs, step) in [
+            (Level::PREVIOUS, "3-6", "upgrade it"),
+            (Level::PRESENT, "3-7", "upgrade it"),
+            (Level::PRESENT, "9-9", "upgrade this node"),
+        ] {
+            let seen = seen(level, theirs);
+            assert!(seen.level_with(node).is_none() && !seen.view.peers[&node].live && seen.addresses.is_empty());
+            assert!(seen.refused[&node].to_string().contains(step), "{theirs}");
+        }
     }
 
     #[test]
     fn an_address_belongs_to_the_node_that_last_ran_there() {
-        let facts = BTreeMap::from([(SETTINGS.to_owned(), digest()), (NAME.to_owned(), "a".to_owned())]);
+        let facts = started(&[(NAME, "a")]);
         let id = |number| NodeId::from_bytes([number; 32]);
         let mut seen = Seen::default();
         let mut see = |peers: &[(u8, u16, bool)]| {
@@ -477,6 +463,6 @@ mod tests {
     fn strange_facts_are_left_out() {
         let strange = ["head/", "head/x/1", "head/1", "head/1/2/3", "members", "at"];
         let facts = strange.iter().map(|key| ((*key).to_owned(), "é".to_owned())).collect();
-        assert_eq!(announcement_of(&facts), Announcement::default());
+        assert_eq!(announcement_of(&facts), Announcement { levels: Levels::NONE, ..Announcement::default() });
     }
 }

@@ -248,11 +248,7 @@ impl Metrics {
             "Peers with other mesh-wide settings",
             self.refused_settings.clone(),
         );
-        registry.register(
-            "peers_refused_versions",
-            "Peers without a common message version",
-            self.refused_versions.clone(),
-        );
+        registry.register("peers_refused_versions", "Peers without a common level", self.refused_versions.clone());
     }
 
     fn register_node(&mut self) {
@@ -357,6 +353,7 @@ impl Metrics {
     pub fn on_event(&self, event: &Event) {
         match event {
             Event::Liveness { node, live } => info!(%node, live, "member's liveness changed"),
+            Event::LevelRose(level) => info!(%level, "the level of the mesh has risen"),
             Event::Departed(node) => {
                 self.departures.inc();
                 warn!(%node, "member departed");

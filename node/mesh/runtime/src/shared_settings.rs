@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use logmesh_gossip::Gossip;
+use logmesh_protocol::level::PRESENCE_FACT;
 use logmesh_protocol::mesh_settings::{MeshSetting, MeshSettings};
 use logmesh_protocol::replica::Input;
 use logmesh_store::Store;
@@ -79,10 +80,9 @@ impl SharedSettings {
     }
 
     fn publish(&self) {
-        let (settings, values) = self.current.borrow().clone();
-        // Older releases ignore the first fact and compare the digest in the second one.
-        for (key, value) in [(announce::MESH_SETTINGS, settings.to_string()), (announce::SETTINGS, values.digest())] {
-            if let Err(error) = self.gossip.set_fact(key, value) {
+        let settings = self.current.borrow().0.to_string();
+        for (key, value) in [(announce::MESH_SETTINGS, settings.as_str()), PRESENCE_FACT] {
+            if let Err(error) = self.gossip.set_fact(key, value.to_owned()) {
                 warn!(key, %error, "fact not gossiped");
             }
         }

@@ -76,7 +76,9 @@ pub struct Status {
     pub forwarders: Option<super::hosts::Forwarders>,
     /// The delivery to the members. `None` unless this node is a forwarder.
     pub forwarding: Option<super::hosts::Forwarding>,
-    /// The range of message versions that the node supports.
+    /// The level of the mesh. `None` from a release before 0.4.0.
+    pub level: Option<MeshLevel>,
+    /// The range from the level of the node to the newest one that it knows.
     pub message_versions: String,
     /// The peers that the node refuses.
     pub refused: Vec<RefusedPeer>,
@@ -104,6 +106,20 @@ open_enum! {
         /// The node is about to exit.
         Stopping = "stopping",
     }
+}
+
+/// The level of a mesh, which decides whether the features of a release are on.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(default)]
+pub struct MeshLevel {
+    /// The level.
+    pub number: u8,
+    /// The level to which the mesh can rise. `None` if it is at the newest one that the node knows.
+    pub next: Option<u8>,
+    /// The names of the nodes that have not announced `next` since the node started.
+    pub waits_for: Vec<String>,
+    /// The running time until the rise. `None` while the node waits for other nodes.
+    pub rises_in_seconds: Option<u64>,
 }
 
 /// A token from before the mesh was safe.
@@ -324,7 +340,7 @@ open_enum! {
         Leaving = "leaving",
         /// The member has left, or was given up.
         Departed = "departed",
-        /// The member has other settings, or no message version in common with the answering node.
+        /// The member has other settings, or no level in common with the answering node.
         Refused = "refused",
     }
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use logmesh_gossip::Secret;
 use logmesh_ingest::Limits;
 use logmesh_store::Compression;
-use serde::Serialize;
 
 mod alerts;
 mod archive;
@@ -123,6 +122,8 @@ pub struct Own {
     pub zone: String,
     /// This node's share of the data, relative to the others.
     pub weight: u8,
+    /// How long all members must run this release before the level of the mesh rises.
+    pub rise_after: Duration,
     /// Which events are logged, as a `tracing` filter.
     pub log: String,
     /// The format of the log.
@@ -160,7 +161,7 @@ pub struct Own {
 }
 
 /// Settings that must be equal on all nodes. A node refuses peers whose values differ from its own.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MeshWide {
     /// Number of nodes that should hold each segment, including its origin.
     pub copies: u8,
@@ -247,16 +248,9 @@ impl Config {
             stop_timeout: self.own.stop_timeout,
             zone: self.own.zone.clone(),
             weight: self.own.weight,
+            rise_after: self.own.rise_after,
             ..logmesh_protocol::config::Config::default()
         }
-    }
-}
-
-impl MeshWide {
-    /// Returns a digest of the settings as 32 hexadecimal digits.
-    pub fn digest(&self) -> String {
-        let canonical = serde_json::to_vec(self).expect("plain fields can be written as JSON");
-        blake3::hash(&canonical).to_hex()[..32].to_owned()
     }
 }
 
@@ -309,6 +303,7 @@ impl Default for Own {
             name: String::new(),
             zone: machine.zone,
             weight: machine.weight,
+            rise_after: machine.rise_after,
             log: "info".to_owned(),
             log_format: LogFormat::Text,
             ack_timeout: machine.ack_timeout,
@@ -378,32 +373,6 @@ const PAST_MAX: Duration = Duration::from_secs(36_500 * 86_400);
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn any_mesh_wide_setting_changes_the_digest() {
-        type Change = fn(&mut MeshWide);
-        let changes: &[Change] = &[
-            |mesh| mesh.copies += 1,
-            |mesh| mesh.retention += Duration::from_millis(1),
-            |mesh| mesh.standin_after += Duration::from_millis(1),
-            |mesh| mesh.depart_after += Duration::from_millis(1),
-        ];
-        let ours = MeshWide::default().digest();
-        assert_eq!(ours.len(), 32);
-        assert_eq!(ours, MeshWide::default().digest());
-        for change in changes {
-            let mut theirs = MeshWide::default();
-            change(&mut theirs);
-            assert_ne!(ours, theirs.digest());
-        }
-    }
-
-    /// Nodes of the previous release refuse a node whose digest differs from theirs. A new mesh-wide setting must
-    /// therefore leave the digest unchanged while it has its default value.
-    #[test]
-    fn the_digest_of_the_defaults_is_that_of_the_previous_release() {
-        assert_eq!(MeshWide::default().digest(), "22f35fc95e4d73b871ded8f3f092beb6");
-    }
 
     #[test]
     fn the_state_machine_gets_the_settings() {

@@ -13,7 +13,7 @@ use logmesh_api::deletions::{
 use logmesh_logql::{Encoding, Expr, LogExpr, QueryParams, QueryResult, parse, write_streams};
 use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::replica::{ErasureError, Remains, Replica, RequestStage, RequestStatus};
+use logmesh_protocol::replica::{Remains, Replica, RequestStage, RequestStatus};
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{Scope, Texts};
 use logmesh_runtime::clock::{Clock, rfc3339};
@@ -70,24 +70,13 @@ pub(in crate::http) async fn status(
 ) -> Result<Json<ErasureStatus>, Refused> {
     let tenant = caller.tenant()?;
     let known = move |replica: &Replica, _| (replica.delete_requests(&tenant), replica.remains());
-    let (mut requests, mut remains) = app.mesh.ask(known).await.ok_or_else(stopping)?;
-    // An older release cannot read a text, and keeps showing and sending the alerts that quote erased records.
-    for node in app.members_without_texts().await? {
-        if !remains.iter().any(|(other, why)| *other == node && matches!(why, Remains::Away | Remains::GivenUp)) {
-            remains.retain(|(other, _)| *other != node);
-            remains.push((node, Remains::OlderRelease));
-        }
-        let erased = requests.iter_mut().filter(|it| it.stage == RequestStage::Erased && Texts::is_of(&it.row));
-        erased.for_each(|request| request.stage = RequestStage::Erasing);
-    }
+    let (requests, mut remains) = app.mesh.ask(known).await.ok_or_else(stopping)?;
     let untouched = untouched::places(&app, &requests).await?;
     let has = |stage| requests.iter().any(|request| request.stage == stage);
     // A node that has erased everything does not count again just because it is away.
     remains.retain(|(_, why)| match why {
         Remains::Away | Remains::GivenUp => has(RequestStage::Erasing),
-        Remains::Erasing | Remains::Unwritable | Remains::OlderRelease => {
-            has(RequestStage::Erasing) || has(RequestStage::Erased)
-        }
+        Remains::Erasing | Remains::Unwritable => has(RequestStage::Erasing) || has(RequestStage::Erased),
     });
     let remains = remains.into_iter().map(|(node, why)| NodeRemains {
         node: node.to_string(),
@@ -97,7 +86,6 @@ pub(in crate::http) async fn status(
             Remains::Unwritable => RemainsReason::Unwritable,
             Remains::Away => RemainsReason::Away,
             Remains::GivenUp => RemainsReason::GivenUp,
-            Remains::OlderRelease => RemainsReason::OlderRelease,
         },
     });
     let (remains, requests) =
@@ -161,10 +149,10 @@ async fn search(
 }
 
 impl App {
-    /// Fails if a member could neither erase nor apply a secret query.
+    /// Fails if the mesh has no room for another erasure.
     pub(super) async fn check_erasable(&self) -> Result<(), Refused> {
         let checked = self.mesh.ask(|replica, _| replica.check_erasable()).await.ok_or_else(stopping)?;
-        checked.map_err(|error| Refused::new(StatusCode::CONFLICT, explain(self, error)))
+        checked.map_err(|error| Refused::new(StatusCode::CONFLICT, error.to_string()))
     }
 
     /// Fails if a member would ignore the deletion of a text.
@@ -192,7 +180,7 @@ impl App {
 fn progress(status: RequestStatus, app: &App) -> RequestProgress {
     let (stage, seconds_left, obstacle) = match status.stage {
         RequestStage::Cancellable(left) => (ErasureStage::Cancellable, Some(left.as_secs()), None),
-        RequestStage::Final(obstacle) => (ErasureStage::Final, None, obstacle.map(|error| explain(app, error))),
+        RequestStage::Final(obstacle) => (ErasureStage::Final, None, obstacle.map(|error| error.to_string())),
         RequestStage::Erasing => (ErasureStage::Erasing, None, None),
         RequestStage::Erased => (ErasureStage::Erased, None, None),
     };
@@ -206,16 +194,6 @@ fn progress(status: RequestStatus, app: &App) -> RequestProgress {
         obstacle,
         in_archive: status.in_archive,
         missing_in_archive: status.lacking.map(|windows| [windows.start().start(), windows.end().end()].map(rfc3339)),
-    }
-}
-
-fn explain(app: &App, error: ErasureError) -> String {
-    match error {
-        ErasureError::OlderMember(node) => format!(
-            "the node {} runs a release that can neither erase records nor apply secret requests; upgrade it first",
-            app.seen.borrow().called(node)
-        ),
-        ErasureError::Unknown | ErasureError::Full | ErasureError::Minority => error.to_string(),
     }
 }
 

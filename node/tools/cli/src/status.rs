@@ -7,6 +7,7 @@ mod collect;
 mod cuts;
 mod forwarders;
 mod jobs;
+mod level;
 mod problems;
 mod rules;
 mod secrets;
@@ -148,6 +149,7 @@ fn show_mesh(mesh: &Mesh, paint: Paint) -> String {
         Some(ago) => format!("scrub     oldest check {} ago\n", human_duration(Duration::from_secs(ago.max(1)))),
         None => "scrub     oldest check unknown until a first pass over all data has ended\n".to_owned(),
     });
+    text.extend(mesh.level.iter().map(level::show));
     text.push_str(&balance::show(mesh));
     text.extend(mesh.archive.iter().map(archive::show));
     text.extend(mesh.forwarders.iter().map(forwarders::show));

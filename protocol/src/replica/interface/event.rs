@@ -1,6 +1,7 @@
 //! The events that the state machine reports.
 
 use crate::id::NodeId;
+use crate::level::Level;
 use crate::replica::expiry::ShorterRetention;
 use crate::segment::SegmentId;
 
@@ -16,6 +17,8 @@ pub enum Event {
     },
     /// A member has departed, so placement changes.
     Departed(NodeId),
+    /// This node has risen to the next level.
+    LevelRose(Level),
     /// A repair round has ended.
     RepairEnded {
         /// The peer.

@@ -27,8 +27,7 @@ impl Members {
     pub(in crate::replica) fn exchange(&mut self, context: &mut Context) {
         let digest = self.table.digest();
         for node in self.exchange.choose(context, self.exchange.differing()) {
-            let takes_digests = self.peer(node).is_some_and(|peer| peer.said.versions.answer_member_digests());
-            if self.tables_sent >= EXCHANGES_AT_ONCE && self.is_known && takes_digests {
+            if self.tables_sent >= EXCHANGES_AT_ONCE && self.is_known {
                 self.send(context, node, Message::Members { digest, rows: Vec::new(), answer: false });
             } else {
                 self.tables_sent = self.tables_sent.saturating_add(1);

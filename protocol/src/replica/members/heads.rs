@@ -161,8 +161,7 @@ impl PeerState {
     fn note_heads_time(&mut self, context: &Context, digest: [u8; 16]) {
         let (said, latest) = (&self.said, context.peer_time_max());
         let is_complete = self.heads.counts.len() + said.heads.len() <= HEADS_MAX && said.at <= Some(latest);
-        let may_offload = context.may_have_archive() && said.versions.know_archives();
-        let has_register = !may_offload || said.policies == context.classes.policies;
+        let has_register = !context.may_have_archive() || said.policies == context.classes.policies;
         if said.members == digest && said.settled && is_complete && has_register {
             self.heads.at = self.said.at.max(self.heads.at);
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{Members, set_membership};
 use crate::id::{Boot, NodeId};
+use crate::level::Levels;
 use crate::member::MemberTable;
 use crate::query::Heads;
 use crate::replica::context::Context;
@@ -73,6 +74,11 @@ impl PeerState {
         if self.said.members == table.digest() {
             self.agreed_incarnation = table.row(node).map(|row| row.incarnation);
         }
+    }
+
+    /// Returns the levels of the node, if gossip has mentioned it.
+    pub(in crate::replica) fn levels(&self) -> Option<Levels> {
+        self.boot.map(|_| self.said.levels)
     }
 
     /// Tells whether the node can take batches.

@@ -167,7 +167,7 @@ impl Push {
         let free = scope.context.config.push_window_bytes.saturating_sub(lane.bytes).min(SEND_BYTES);
         let held = own.held_by(scope.members, to);
         let is_useful = |extent: &ExtentId| held.intersection(&extent.seqs()).is_empty();
-        let extent = own.extent_within(segment, &left).filter(is_useful).filter(|_| scope.members.reads_extents(to));
+        let extent = own.extent_within(segment, &left).filter(is_useful);
         let seqs = extent.map_or_else(|| own.first_within(&left, free), |extent| extent.seqs());
         let bytes = own.size_of(&seqs);
         lane.bytes += bytes;
@@ -175,9 +175,7 @@ impl Push {
         transfer.sending = Some(Flight { seqs: seqs.clone(), bytes, at: scope.context.now.instant });
         scope.context.output(match extent {
             Some(extent) => Output::SendExtent { to, extent, purpose: Purpose::Push },
-            None => {
-                Output::SendBatches { to, segment, seqs, purpose: Purpose::Push, format: scope.members.format_of(to) }
-            }
+            None => Output::SendBatches { to, segment, seqs, purpose: Purpose::Push },
         });
         scope.context.arm(Timer::Push, scope.context.config.push_retry);
     }

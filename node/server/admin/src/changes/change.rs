@@ -9,7 +9,6 @@ use logmesh_protocol::retention::{DEFAULT_NAME, Definitions, used_key};
 use logmesh_protocol::segment::Class;
 use logmesh_protocol::time::Now;
 use logmesh_query::baselines;
-use logmesh_runtime::announce::Seen;
 use logmesh_runtime::limits::Values;
 use logmesh_runtime::policies::PolicyError;
 use logmesh_settings::config::read_mesh_setting;
@@ -78,7 +77,7 @@ impl Change {
             archive.needs_claim(&services.mesh).await.map_err(|error| ChangeError::Conflict(error.to_string()))?;
         }
         let row = services.mesh.ask(move |replica, _| replica.define_class(&name, terms)).await;
-        row.ok_or(PolicyError::Stopping)?.map(drop).map_err(|error| refusal(error, &services.seen.borrow()))
+        row.ok_or(PolicyError::Stopping)?.map(drop).map_err(refusal)
     }
 
     /// Tells whether the change gives a class an archive.
@@ -169,30 +168,17 @@ async fn write_rule(services: &Services, key: String, mark: String, value: Optio
 async fn write_class(services: &Services, name: &str, value: Option<&str>) -> Result<(), ChangeError> {
     let invalid = || ChangeError::Invalid(format!("the terms of the class {name} cannot be read"));
     let (name, wanted) = (name.to_owned(), value.map(|text| parse_terms(text).ok_or_else(invalid)).transpose()?);
-    let seen = services.seen.borrow().clone();
     let row = move |replica: &Replica, _| {
         let known = Definitions::of(replica.policies()).named(&name).map(|definition| definition.wanted);
         let Some(terms) = wanted.or(known) else { return Ok(None) };
-        let row = replica.define_class(&name, terms).map_err(|error| refusal(error, &seen))?;
+        let row = replica.define_class(&name, terms).map_err(refusal)?;
         Ok::<_, ChangeError>(if wanted.is_some() { Some(row) } else { replica.policies().remove(&row.key) })
     };
     services.policies.change(row).await
 }
 
-fn refusal(error: ClassError, seen: &Seen) -> ChangeError {
-    match error {
-        ClassError::OlderMember(_) | ClassError::NoArchive(_) => ChangeError::Conflict(describe(error, seen)),
-        ClassError::TooMany | ClassError::Limit(_) => ChangeError::Invalid(error.to_string()),
-    }
-}
-
-fn describe(error: ClassError, seen: &Seen) -> String {
-    match error {
-        ClassError::OlderMember(node) | ClassError::NoArchive(node) => {
-            error.to_string().replace(&node.short(), &seen.called(node))
-        }
-        ClassError::TooMany | ClassError::Limit(_) => error.to_string(),
-    }
+fn refusal(error: ClassError) -> ChangeError {
+    ChangeError::Invalid(error.to_string())
 }
 
 /// Confirms a class, or withdraws its confirmation.
@@ -201,9 +187,7 @@ async fn write_confirmation(services: &Services, name: &str, confirms: bool) -> 
     if !confirms {
         return Ok(services.policies.remove(&confirmation_key(class)).await?);
     }
-    let seen = services.seen.borrow().clone();
-    let refused = move |error: ClassError| ChangeError::Invalid(describe(error, &seen));
-    services.policies.change(move |replica, _| replica.confirm_class(class).map(Some).map_err(refused)).await
+    services.policies.change(move |replica, _| replica.confirm_class(class).map(Some).map_err(refusal)).await
 }
 
 async fn write_assignment(services: &Services, key: &str, tenant: &str, class: &str) -> Result<(), ChangeError> {

@@ -168,6 +168,9 @@ settings! {
     "node.weight": own.weight as count in 0..=100, --"weight N";
     /// Name or id of a lost node that this new node replaces. Less data moves than after `logmesh forget`.
     "node.replace": replace as text, --"replace NODE";
+    /// How long after an upgrade of all members the level of the mesh rises. That turns the new features on, and ends the
+    /// way back. The shortest time among the members counts.
+    "node.rise_after": own.rise_after as duration in "1s"..="365d";
     /// Which events are logged: error, warn, info, debug or trace. A part of the program can have a level of its
     /// own: info,logmesh_gossip=debug.
     "node.log": own.log as text, --"log LEVEL";
