@@ -6,7 +6,7 @@
 # and today's target directory, so that little but its own crates is compiled, and these without optimisation.
 set -euo pipefail
 
-release=${1:?name the commit of a release, such as d5ca4a2}
+release=${1:?name the commit of a release, such as e9e14750}
 
 cd "$(dirname "$0")/../.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
@@ -31,10 +31,7 @@ if [[ ! -x $binary ]]; then
         printf '[%s]\nversion = "*"\ndefault-features = false\n' build-dependencies.cc \
             dependencies.{librocksdb,lz4,zstd}-sys >>"$source/node/store/Cargo.toml"
     fi
-    # With these features and a test, the dependencies are the same as in today's tests.
-    if [[ $release == d39dcb6* ]]; then
-        printf '[dev-dependencies.%s]\nversion = "*"\nfeatures = ["%s"]\n' hyper http2 rustix process >>"$source/node/Cargo.toml"
-    fi
+    # With a test, the dependencies have the same features as in today's tests.
     CARGO_INCREMENTAL=0 cargo build --manifest-path "$source/Cargo.toml" --target-dir "$target" \
         --workspace --bin logmesh-previous --test tidy >&2
     cp "$target/debug/logmesh-previous" "$binary.new"

@@ -122,17 +122,17 @@ soak-training: $(BUILD_TESTED) ## build one training set with DuckDB, Spark and 
 	python=$$(bash deploy/examples/python-environment.sh training-set) && \
 		"$$python" -B tests/models/training_sets.py "$(TESTED)" duckdb spark feast
 
-soak-upgrade: setup-tests previous ## upgrade a running mesh from each release, and test the recorder of releases
-	$(E2E_DEBUG) -- --ignored upgrade:: releases:: changes:: forwarders::
+soak-upgrade: setup-tests previous ## upgrade a running mesh from the previous release, and test the recorder of releases
+	$(E2E_DEBUG) -- --ignored upgrade:: releases:: forwarders::
 
 ## Earlier releases
 
-# The commits of all releases.
-RELEASES := d39dcb6 d5ca4a2 393e3fe be52001 e9e14750
+# The commits of the previous release, and of the one before it, which is refused.
+RELEASES := e9e14750 be52001
 
 previous: setup ## build them, which takes minutes, but only once
 	@for release in $(RELEASES); do bash tests/make/previous.sh $$release || exit; done
 
 record-release: setup-tests ## store the data, answers and interface of RELEASE=COMMIT in tests/releases/, for `make test`
-	LOGMESH_TEST_RELEASE=$(or $(RELEASE),$(error name the commit, as in RELEASE=d5ca4a2)) \
+	LOGMESH_TEST_RELEASE=$(or $(RELEASE),$(error name the commit, as in RELEASE=e9e14750)) \
 		$(E2E_DEBUG) record_a_release -- --ignored --nocapture

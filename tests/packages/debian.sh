@@ -52,11 +52,11 @@ clean_up() {
     for cgroup in "${cgroups[@]}"; do find "$cgroup" -depth -type d -delete; done
 }
 
-step "Build the package, and one with release d39dcb6"
+step "Build the package, and one with the previous release"
 mv "$(pack deb | tail -1)" "$work/logmesh.deb"
-# That release had no package. It gets today's scripts, and a configuration that it understands.
+# That release gets today's scripts, and a configuration that it understands.
 dpkg-deb --raw-extract "$work/logmesh.deb" "$work/previous"
-install "$(bash tests/make/previous.sh d39dcb6)" "$work/previous/usr/bin/logmesh"
+install "$(bash tests/make/previous.sh e9e14750)" "$work/previous/usr/bin/logmesh"
 printf '[node]\ndata = "/var/lib/logmesh"\n' >"$work/previous/usr/share/logmesh/logmesh.toml"
 sed -i 's/^Version: .*/&~previous/' "$work/previous/DEBIAN/control"
 dpkg-deb -Znone --build "$work/previous" "$work/previous.deb"

@@ -6,7 +6,6 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::harness::{Client, Mesh, Node, SHORT_TIMEOUT, Weight, binary, eventually, now_nanos};
-use crate::versions::upgrade::release_binary;
 
 #[test]
 fn a_dry_run_shows_the_effect_of_each_harmful_change_and_changes_nothing() {
@@ -185,41 +184,6 @@ fn the_history_names_the_token_of_a_change_over_http_and_keeps_a_class_with_reco
     assert!(post(client, "preview/undo").unwrap().text().contains("The class c stays"));
     assert_eq!(undo(&first), 200);
     assert_eq!(client.json("/logmesh/v1/retention")["classes"][1]["keep"], "1d");
-}
-
-#[test]
-#[ignore = "builds a release; run by `make soak-upgrade`"]
-fn release_d5ca4a2_works_next_to_the_history() {
-    let _turn = Weight::Alone.turn();
-    let mut mesh = Mesh::start_release(2, &release_binary("d5ca4a2"), &[]);
-    mesh.nodes[0].terminate();
-    mesh.nodes[0].plan.binary = None;
-    mesh.nodes[0].restart();
-    mesh.wait_met();
-    let (new, old) = (&mesh.nodes[0], &mesh.nodes[1]);
-    // The releases have different default limits, so each node is compared with itself.
-    let states = || [new, old].map(|node| state(&node.client()));
-    let before = states();
-    new.client().try_run("rules add passwords --redact --preset password").unwrap();
-    eventually(SHORT_TIMEOUT, "the rule arrives", || {
-        old.client().try_run("rules list").unwrap().contains("passwords").then_some(())
-    });
-    push_lines(&old.client(), "default", json!({"app": "a"}), 0, &[r#"{"password":"hunter2"}"#]);
-    let stored = new.client().try_run("query {app=`a`}").unwrap();
-    assert!(stored.contains("[redacted]") && !stored.contains("hunter2"), "{stored}");
-    assert!(old.client().try_run("set copies 1 --dry-run").unwrap_err().contains("older release"));
-    new.client().try_run("limits set burst 3s").unwrap();
-    eventually(SHORT_TIMEOUT, "the limit arrives", || {
-        old.client().try_run("limits").unwrap().contains("3s").then_some(())
-    });
-    assert!(old.client().try_run("limits set burst 4s").unwrap().contains("older release"));
-    eventually(SHORT_TIMEOUT, "the limit returns", || {
-        new.client().try_run("limits").unwrap().contains("4s").then_some(())
-    });
-    let said = new.client().try_run("undo").unwrap();
-    assert!(said.contains("has altered limits.burst") && said.contains("b runs an older release"), "{said}");
-    new.client().try_run("undo").unwrap();
-    eventually(SHORT_TIMEOUT, "all is undone", || (states() == before).then_some(()));
 }
 
 fn changes(node: &Node) -> Vec<Value> {

@@ -10,7 +10,6 @@
 //! | `LOGMESH_AGED_STEPS` | all | names from [`steps::ALL`], with commas. Without `upgrade`, the nodes start with the binary under test |
 //! | `LOGMESH_AGED_KEEP` | none | an absolute directory that keeps the written data for the runs of the next weeks |
 //! | `LOGMESH_AGED_WAIT_SECONDS` | 900 | the longest wait for one condition or command |
-//! | `LOGMESH_AGED_BASELINE` | 0 | 1 if the binary under test is 0.2.0, which has neither summaries nor a budget of memory |
 
 mod clients;
 mod costs;

@@ -1,6 +1,7 @@
-//! Upgrades a mesh from each release to this one, one node at a time, and then downgrades one node. Clients push and
-//! query all the time. Also checks which disk format a new node writes, and what an old node gets.
+//! Upgrades a mesh from the previous release to this one, one node at a time, and then downgrades one node. Clients push and
+//! query all the time.
 
+mod level;
 mod saved;
 mod secret;
 
@@ -11,142 +12,24 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Mutex, PoisonError};
 
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_store::{DiskFormat, ScanRequest, Settings, Store};
+use logmesh_store::{ScanRequest, Settings, Store};
 use serde_json::json;
 
 use crate::access::private_secret;
 use crate::harness::{
-    Client, LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, Record, Weight, count, eventually, find_all, free_address,
-    now_nanos, records, wait_event,
+    Client, LONG_TIMEOUT, Mesh, Node, Protocol, Record, Weight, count, eventually, find_all, now_nanos, records,
 };
 use crate::storage::damage::wait_sealed;
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
-fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_e9e14750() {
-    let _turn = Weight::Alone.turn();
-    let (mesh, records) = upgrade(&release_binary("e9e14750"), DiskFormat::Seven);
-    check_shared_features(&mesh, records);
-    check_views_and_alerts(&mesh);
-}
-
-#[test]
-#[ignore = "builds a release; run by `make soak`"]
-fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_be52001() {
-    let _turn = Weight::Alone.turn();
-    let (mesh, records) = upgrade(&release_binary("be52001"), DiskFormat::Six);
-    check_shared_features(&mesh, records);
-    check_views_and_alerts(&mesh);
-    check_older_words(&mesh);
-    crate::alerts::kept::check_beside_an_older_node(&mesh);
-}
-
-#[test]
-#[ignore = "builds a release; run by `make soak`"]
-fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_393e3fe() {
-    let _turn = Weight::Alone.turn();
-    let (mesh, records) = upgrade(&release_binary("393e3fe"), DiskFormat::Six);
-    check_shared_features(&mesh, records);
-    check_views_and_alerts(&mesh);
-    check_older_words(&mesh);
-}
-
-#[test]
-#[ignore = "builds a release; run by `make soak`"]
 fn pushes_and_answers_stay_correct_during_a_rolling_upgrade() {
-    let _turn = Weight::Alone.turn();
-    let (mesh, records) = upgrade(&release_binary("d5ca4a2"), DiskFormat::Five);
+    let (previous, _turn) = (release_binary(PREVIOUS), Weight::Alone.turn());
+    // Extents are small, so that each release seals extents that nodes with the other release must accept.
+    let (mesh, records) = roll(Mesh::start_release(3, &previous, &[("LOGMESH_STORE_SEAL_BYTES", "256KiB")]), &previous);
     check_shared_features(&mesh, records);
-    check_words(&mesh, records);
-}
-
-#[test]
-#[ignore = "builds a release; run by `make soak`"]
-fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_the_first_release() {
-    let _turn = Weight::Alone.turn();
-    let (mesh, records) = upgrade(&release_binary("d39dcb6"), DiskFormat::Two);
-    check_new_features(&mesh, records);
-}
-
-#[test]
-#[ignore = "builds a release; run by `make soak`"]
-fn a_new_node_writes_the_format_that_old_members_read() {
-    let _turn = Weight::Alone.turn();
-    check_new_node(release_binary("d5ca4a2"), DiskFormat::Five);
-}
-
-#[test]
-#[ignore = "builds a release; run by `make soak`"]
-fn a_new_node_writes_the_format_that_members_of_the_first_release_read() {
-    let _turn = Weight::Alone.turn();
-    check_new_node(release_binary("d39dcb6"), DiskFormat::Two);
-}
-
-#[test]
-#[ignore = "builds a release; run by `make soak`"]
-fn an_old_node_gets_all_records_of_a_mesh_with_the_current_format() {
-    let _turn = Weight::Alone.turn();
-    check_old_node(release_binary("d5ca4a2"));
-}
-
-#[test]
-#[ignore = "builds a release; run by `make soak`"]
-fn a_node_of_the_first_release_gets_all_records_of_a_mesh_with_the_current_format() {
-    let _turn = Weight::Alone.turn();
-    check_old_node(release_binary("d39dcb6"));
-}
-
-#[test]
-#[ignore = "builds a release; run by `make soak`"]
-fn new_nodes_and_nodes_of_393e3fe_join_each_other() {
-    let _turn = Weight::Alone.turn();
-    check_new_node(release_binary("393e3fe"), DiskFormat::Six);
-    check_old_node(release_binary("393e3fe"));
-}
-
-#[test]
-#[ignore = "builds a release; run by `make soak`"]
-fn new_nodes_and_nodes_of_be52001_join_each_other() {
-    let _turn = Weight::Alone.turn();
-    check_new_node(release_binary("be52001"), DiskFormat::Six);
-    check_old_node(release_binary("be52001"));
-}
-
-#[test]
-#[ignore = "builds a release; run by `make soak`"]
-fn new_nodes_and_nodes_of_e9e14750_join_each_other() {
-    let _turn = Weight::Alone.turn();
-    check_new_node(release_binary("e9e14750"), DiskFormat::Seven);
-    check_old_node(release_binary("e9e14750"));
-}
-
-/// Adds a new node to a mesh of a release, and then downgrades it.
-fn check_new_node(release: PathBuf, format: DiskFormat) {
-    let mut mesh = Mesh::start_release(1, &release, &[]);
-    mesh.nodes.push(mesh.plan("b").set("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s").start());
-    mesh.wait_met();
-    let pushed = records(PUSH_RECORDS);
-    Protocol::LokiJson.push_well(&mesh.client(1), "kept", &pushed);
-    wait_sealed(&mesh.client(1));
-    assert_eq!(disk_format(&mesh.nodes[1]), format);
-    restart_as(&mut mesh, 1, Some(release));
-    mesh.nodes[0].terminate();
-    find_all(&mesh.client(1), KEPT).assert_has(pushed.iter().map(|record| record.line.as_str()));
-}
-
-/// Adds a node of a release to a mesh that writes the current format. It must get sealed records, and new ones.
-fn check_old_node(release: PathBuf) {
-    let mut mesh = Mesh::start(1, SEAL_SOON);
-    let pushed = records(2 * PUSH_RECORDS);
-    Protocol::LokiJson.push_well(&mesh.client(0), "kept", &pushed[..PUSH_RECORDS]);
-    wait_sealed(&mesh.client(0));
-    mesh.nodes.push(NodePlan { binary: Some(release), ..mesh.plan("b") }.start());
-    mesh.wait_met();
-    Protocol::LokiJson.push_well(&mesh.client(0), "kept", &pushed[PUSH_RECORDS..]);
-    mesh.wait_converged(LONG_TIMEOUT);
-    assert_eq!(disk_format(&mesh.nodes[0]), DiskFormat::PRESENT);
-    mesh.nodes[0].terminate();
-    find_all(&mesh.client(1), KEPT).assert_has(pushed.iter().map(|record| record.line.as_str()));
+    check_views_and_alerts(&mesh);
+    crate::alerts::kept::check_beside_an_older_node(&mesh);
 }
 
 /// No route shows these times yet, so the test opens the stores.
@@ -154,8 +37,6 @@ fn check_old_node(release: PathBuf) {
 fn all_copies_in_a_new_mesh_know_when_their_records_were_accepted() {
     let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, SEAL_SOON);
-    let is_settled = |node: &Node| !node.plan.data.join("store/FORMAT.least").exists();
-    eventually(LONG_TIMEOUT, "the stores keep their format", || mesh.nodes.iter().all(is_settled).then_some(()));
     let before = now_nanos();
     Protocol::LokiJson.push_well(&mesh.client(0), "kept", &records(PUSH_RECORDS));
     let during = before..=now_nanos();
@@ -173,23 +54,8 @@ fn all_copies_in_a_new_mesh_know_when_their_records_were_accepted() {
     );
 }
 
-#[test]
-fn the_first_node_of_a_new_mesh_has_the_current_format_before_its_seeds_answer() {
-    let _turn = Weight::Light.turn();
-    let directory = tempfile::tempdir().expect("a temporary directory can be created");
-    let node = NodePlan { seeds: vec![free_address().to_string()], ..NodePlan::new(directory.path(), "a") }.start();
-    node.wait_unready("looking for the other nodes");
-    assert_eq!(disk_format(&node), DiskFormat::PRESENT);
-}
-
-/// Returns a mesh in which only node c runs `previous`, and the number of records in it.
-fn upgrade(previous: &Path, format: DiskFormat) -> (Mesh, usize) {
-    // Extents are small, so that each release seals extents that nodes with the other release must accept.
-    roll(Mesh::start_release(3, previous, &[("LOGMESH_STORE_SEAL_BYTES", "256KiB")]), previous, format)
-}
-
-/// Does what [`upgrade`] says with three running nodes of `previous`.
-fn roll(mut mesh: Mesh, previous: &Path, format: DiskFormat) -> (Mesh, usize) {
+/// Upgrades three running nodes of `previous`, and downgrades node c. Returns the number of records, too.
+fn roll(mut mesh: Mesh, previous: &Path) -> (Mesh, usize) {
     let load = Load::new(&mesh);
     std::thread::scope(|scope| {
         scope.spawn(|| load.push_until_done());
@@ -204,9 +70,7 @@ fn roll(mut mesh: Mesh, previous: &Path, format: DiskFormat) -> (Mesh, usize) {
             }
             restart_as(&mut mesh, at, binary.map(Path::to_owned));
             load.wait_pushed(PUSHED_BETWEEN);
-            for node in &mesh.nodes {
-                assert_eq!(disk_format(node), format, "the way back is open");
-            }
+            assert!(mesh.nodes.iter().all(level::knows_previous_level), "the way back is open");
         }
     });
     println!(
@@ -230,7 +94,7 @@ fn roll(mut mesh: Mesh, previous: &Path, format: DiskFormat) -> (Mesh, usize) {
     (mesh, kept.len())
 }
 
-/// Node c runs d5ca4a2 or later, which shares policies with the others, and takes part in comparisons.
+/// Node c runs the previous release, which shares policies with the others, and takes part in comparisons.
 fn check_shared_features(mesh: &Mesh, records: usize) {
     for (from, to, class) in [(0, 2, "new"), (2, 0, "old")] {
         let reply = mesh.client(from).post(&format!("/logmesh/v1/retention?class={class}&keep=90d"), &[], b"");
@@ -244,10 +108,13 @@ fn check_shared_features(mesh: &Mesh, records: usize) {
         let reply = mesh.client(at).get_with("/logmesh/v1/compare", &[("query", KEPT), ("by", "app"), ("of", "kept")]);
         let reply = reply.expect("the node answers");
         assert!(reply.is_complete() && reply.json()["data"]["selection"]["lines"].as_u64() >= Some(records as u64));
+        let words = format!("sum(count_over_time({KEPT} |* `redis` [1h]))");
+        let reply = mesh.client(at).get_with("/loki/api/v1/query", &[("query", &words)]).expect("the node answers");
+        assert!(reply.is_complete(), "neither release takes the other for an older one: {}", reply.text());
     }
 }
 
-/// Node c runs 393e3fe or later. Each release sees the views of the other, and the alerts of its rules.
+/// Node c runs the previous release. Each release sees the views of the other, and the alerts of its rules.
 fn check_views_and_alerts(mesh: &Mesh) {
     for (from, to, name) in [(0, 2, "FromNew"), (2, 0, "FromOld")] {
         let post = |path: &str, body: &str| mesh.client(from).post(path, &[], body.as_bytes()).expect("it answers");
@@ -261,42 +128,6 @@ fn check_views_and_alerts(mesh: &Mesh) {
             });
         }
     }
-}
-
-/// Node c runs 0.2.0 or 393e3fe, which searches its own records for words, and misses escaped ones.
-fn check_older_words(mesh: &Mesh) {
-    let ask = |filter: &str| {
-        let query = format!("sum(count_over_time({KEPT} {filter} [1h]))");
-        mesh.client(0).get_with("/loki/api/v1/query", &[("query", &query)]).expect("the node answers")
-    };
-    assert!(ask("|= `redis`").is_complete());
-    let reply = ask("|* `redis`");
-    assert!(!reply.is_complete() && reply.text().contains("older release"), "{}", reply.text());
-}
-
-/// Node c cannot read the filter for words or the stage `fields`, so the others scan their copies of its records.
-fn check_words(mesh: &Mesh, records: usize) {
-    let reply = mesh.client(0).get_with("/logmesh/v1/words", &[("words", "-absent -n:=x"), ("query", KEPT)]);
-    let translation = reply.expect("the node answers").json();
-    assert!(translation["notes"][0].as_str().is_some_and(|note| note.contains("older release")), "{translation}");
-    let found = crate::harness::count(&mesh.client(0), translation["query"].as_str().expect("a query"));
-    assert!(found >= records as u64, "{found} of {records}");
-}
-
-/// Node c runs d39dcb6, which knows no events, comparisons or policies.
-fn check_new_features(mesh: &Mesh, records: usize) {
-    let post = |path| mesh.client(0).post(path, &[], b"").expect("the node answers").status;
-    assert_eq!(post("/logmesh/v1/retention?class=long&keep=90d"), 409);
-    assert_eq!(post("/logmesh/v1/retention/assignments?class=default&tenant=shop"), 200);
-    eventually(LONG_TIMEOUT, "the policy reaches b", || {
-        mesh.client(1).json("/logmesh/v1/retention")["assignments"].get(0).cloned()
-    });
-    wait_event(&mesh.client(0), "started", "a started");
-    let forged = mesh.client(2).post("/logmesh/v1/lines?a=b", &[("x-scope-orgid", "logmesh:events")], b"forged");
-    assert_eq!(forged.expect("the node answers").status, 400);
-    let reply = mesh.client(0).get_with("/logmesh/v1/compare", &[("query", KEPT), ("by", "app"), ("of", "kept")]);
-    let reply = reply.expect("the node answers");
-    assert!(reply.json()["data"]["selection"]["lines"].as_u64() >= Some(records as u64), "others scan its copies");
 }
 
 /// Returns when each record of the default tenant in a data directory was accepted.
@@ -316,13 +147,6 @@ fn accepted_times(data: &Path) -> Vec<Option<Timestamp>> {
     );
     assert!(page.outcome.unreadable.is_empty() && page.unread.batches.is_empty(), "the store is read whole");
     times
-}
-
-/// Returns the format that a node writes.
-pub(crate) fn disk_format(node: &Node) -> DiskFormat {
-    let text = std::fs::read_to_string(node.plan.data.join("store/FORMAT")).expect("a store has a format file");
-    let number = text.strip_prefix("logmesh store ").and_then(|number| number.trim_end().parse().ok());
-    number.and_then(DiskFormat::of_number).unwrap_or_else(|| panic!("unknown format: {text}"))
 }
 
 /// Stops a node cleanly and restarts it with another binary, as an operator would.
@@ -452,6 +276,10 @@ pub(crate) fn release_binary(commit: &str) -> PathBuf {
     PathBuf::from(String::from_utf8_lossy(&output.stdout).trim())
 }
 
+/// The commit of the previous release, 0.3.0.
+pub(crate) const PREVIOUS: &str = "e9e14750";
+/// The commit of the release before that, 0.2.0.
+const REFUSED: &str = "be52001";
 const KEPT: &str = r#"{app="kept"}"#;
 const SEAL_SOON: &[(&str, &str)] = &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")];
 const PUSH_RECORDS: usize = 100;

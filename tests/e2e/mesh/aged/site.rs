@@ -15,8 +15,8 @@ use super::clients::{Clients, Count, Targets};
 use super::costs::{Costs, Meter};
 use super::month::{HOURS, Month};
 use super::waiting::{Outcome, require, wait, wait_within};
-use crate::harness::{Client, LONG_TIMEOUT, Node, NodePlan, SHORT_TIMEOUT, binary, size_from_env, write_secret};
-use crate::versions::upgrade::release_binary;
+use crate::harness::{Client, LONG_TIMEOUT, Node, NodePlan, SHORT_TIMEOUT, binary, write_secret};
+use crate::versions::upgrade::{PREVIOUS, release_binary};
 
 /// A mesh with default settings, apart from its retention and its budget of memory.
 pub(super) struct Site {
@@ -45,7 +45,7 @@ impl Site {
         Self { nodes, month: Month::new(percent), pushed, targets, misses, percent, meter, logs, directory }
     }
 
-    /// Starts three members that have the month, with release 0.2.0 if `is_old`.
+    /// Starts three members that have the month, with the previous release if `is_old`.
     pub(super) fn start_aged(&mut self, is_old: bool) -> Outcome {
         println!(
             "\n{} %: {} segments and {} batches on each node",
@@ -75,7 +75,7 @@ impl Site {
         Ok(())
     }
 
-    /// Lets release 0.2.0 found a mesh, stops it, and adds the month to its stores.
+    /// Lets the previous release found a mesh, stops it, and adds the month to its stores.
     fn write_month(&mut self) -> Outcome {
         self.found(FOUNDERS, true)?;
         let origins = Vec::from_iter(self.nodes.iter().map(|node| node.id().parse().unwrap()));
@@ -101,14 +101,14 @@ impl Site {
         self.wait_all_ready()
     }
 
-    /// Returns the plan of a node whose seeds are the present nodes. It runs release 0.2.0 if `is_old`.
+    /// Returns the plan of a node whose seeds are the present nodes. It runs the previous release if `is_old`.
     pub(super) fn plan(&self, name: &str, is_old: bool) -> NodePlan {
         let mut plan = NodePlan::new(self.directory.path(), name).set("LOGMESH_RETENTION", "60d");
         plan.log = self.logs.join(format!("{name}.log"));
         plan.secret_file = Some(self.directory.path().join(SECRET));
         plan.seeds = self.nodes.iter().map(|node| node.plan.mesh.to_string()).collect();
-        plan.binary = is_old.then(|| release_binary("be52001"));
-        if is_old || is_baseline() { plan } else { plan.set("LOGMESH_MEMORY", "1GB") }
+        plan.binary = is_old.then(|| release_binary(PREVIOUS));
+        plan.set("LOGMESH_MEMORY", "1GB")
     }
 
     /// Performs a step under load. The clients also count old hours if `has_month`.
@@ -229,11 +229,6 @@ impl Site {
         child.wait().unwrap();
         require(ended?.success(), last_line()).map(|()| text())
     }
-}
-
-/// Returns whether the binary under test is release 0.2.0.
-pub(super) fn is_baseline() -> bool {
-    size_from_env("LOGMESH_AGED_BASELINE", 0) == 1
 }
 
 fn get(node: &Node, path: &str) -> Outcome<String> {

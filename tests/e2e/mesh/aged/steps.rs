@@ -3,13 +3,10 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use logmesh_store::{DiskFormat, Settings, Store};
-
 use super::month::{HOURS, LEAVER, SELECTOR};
-use super::site::{Site, is_baseline};
+use super::site::Site;
 use super::waiting::{Outcome, require, wait};
 use crate::harness::{Node, NodePlan, now_nanos};
-use crate::versions::upgrade::disk_format;
 
 /// An operation.
 pub(super) type Step = fn(&mut Site) -> Outcome;
@@ -48,20 +45,13 @@ fn upgrade(site: &mut Site) -> Outcome {
         site.nodes[at].plan = NodePlan { http, mesh, ..site.plan(&name, false) };
         start(site, at)?;
     }
-    require(site.nodes.iter().all(|node| disk_format(node) == DiskFormat::Six), "the way back is closed".to_owned())
+    Ok(())
 }
 
-/// A node raises its format an hour after the upgrade. To save that hour, this raises it while the node is stopped.
+/// Waits for the summaries and indexes of the month.
 fn migrate(site: &mut Site) -> Outcome {
-    for at in 0..site.nodes.len() {
-        site.stop(at)?;
-        let (store, _) = Store::open(&site.nodes[at].plan.data.join("store"), Settings::default()).unwrap();
-        store.raise_format(if is_baseline() { DiskFormat::Six } else { DiskFormat::PRESENT }).unwrap();
-        drop(store);
-        start(site, at)?;
-    }
     for node in &site.nodes {
-        let ask = || node.client().metric(UNSUMMARIZED).or(is_baseline().then_some(0.0));
+        let ask = || node.client().metric(UNSUMMARIZED);
         let count = || ask().ok_or(format!("{} lacks {UNSUMMARIZED}", node.plan.name));
         count()?;
         wait(|| {
@@ -69,7 +59,7 @@ fn migrate(site: &mut Site) -> Outcome {
             require(count <= new as f64, format!("{} has {count} segments without a summary", node.plan.name))
         })?;
         // The hours of the new records keep changing.
-        let unindexed = || node.client().metric(UNINDEXED).unwrap_or(if is_baseline() { 0.0 } else { f64::NAN });
+        let unindexed = || node.client().metric(UNINDEXED).unwrap_or(f64::NAN);
         wait(|| require(unindexed() <= 2.0, format!("{} has {} hours to index", node.plan.name, unindexed())))?;
     }
     Ok(())
@@ -89,7 +79,7 @@ fn kill(site: &mut Site) -> Outcome {
 /// The measured time includes that of the scrub.
 fn idle(site: &mut Site) -> Outcome {
     let targets = std::mem::take(&mut *site.targets.lock());
-    for node in site.nodes.iter().filter(|_| !is_baseline()) {
+    for node in &site.nodes {
         // The whole month can take longer than one wait.
         for tenths in 1..=10 {
             wait(|| {

@@ -4,15 +4,16 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use super::{PUSH_RECORDS, release_binary, restart_as};
+use super::level::{RISE_AFTER, wait_level};
+use super::{PREVIOUS, PUSH_RECORDS, release_binary, restart_as};
 use crate::harness::{LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, Weight, count, eventually, records};
 use crate::ingest::forwarders::harness::{accepting, assert_arrive_once, create_key, forwarder_plan, start_forwarder};
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
-fn dashboards_fields_keys_and_backlogs_survive_a_rolling_upgrade_from_be52001() {
+fn dashboards_fields_keys_and_backlogs_survive_a_rolling_upgrade() {
     let _turn = Weight::Alone.turn();
-    let old = Some(release_binary("be52001"));
+    let old = Some(release_binary(PREVIOUS));
     let mut mesh =
         Mesh::start_changed(2, &[], |_, plan| *plan = accepting(NodePlan { binary: old.clone(), ..plan.clone() }));
     let key = create_key(&mesh, &json!({ "hosts_max": 10 }));
@@ -30,6 +31,10 @@ fn dashboards_fields_keys_and_backlogs_survive_a_rolling_upgrade_from_be52001() 
         let words = mesh.client(at).json(&format!("/logmesh/v1/words?words=app:{name}+first:GET"));
         assert_eq!(count(&mesh.client(at), words["query"].as_str().expect("a query")), PUSH_RECORDS as u64, "{words}");
     }
+    mesh.nodes[0].plan = mesh.nodes[0].plan.clone().set(RISE_AFTER, "1s");
+    restart_as(&mut mesh, 0, None);
+    mesh.nodes.iter().for_each(|node| wait_level(node, 8, &[]));
+    check_backlog(&mut mesh, &mut web, old, "risen");
 }
 
 /// Saves a dashboard and a field on one member. Returns the lists of both kinds when the other member has the same.

@@ -1,9 +1,8 @@
 //! A mesh of 0.3.0 without a secret gives up the public one while it runs, and the status lists its tokens.
 
-use logmesh_store::DiskFormat;
 use serde_json::{Value, json};
 
-use super::{PUSH_RECORDS, check_shared_features, release_binary, restart_as, roll};
+use super::{PREVIOUS, PUSH_RECORDS, check_shared_features, release_binary, restart_as, roll};
 use crate::access::private_secret::{KEPT, as_nobody, check_locked_out, plan, start, wait_waiting};
 use crate::harness::{
     Mesh, NodePlan, Protocol, SHORT_TIMEOUT, Weight, eventually, find_all, free_address, is_root, records, skip,
@@ -13,15 +12,15 @@ use crate::harness::{
 #[ignore = "builds a release; run by `make soak`"]
 fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_without_a_secret() {
     let _turn = Weight::Alone.turn();
-    let old = release_binary(RELEASE);
-    let (mesh, records) = roll(start(3, Some(&old)), &old, DiskFormat::Seven);
+    let old = release_binary(PREVIOUS);
+    let (mesh, records) = roll(start(3, Some(&old)), &old);
     check_shared_features(&mesh, records);
 }
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn the_public_secret_counts_only_for_members_and_only_until_all_have_upgraded() {
-    let (old, _turn) = (release_binary(RELEASE), Weight::Light.turn());
+    let (old, _turn) = (release_binary(PREVIOUS), Weight::Light.turn());
     if !is_root() {
         return skip("a second user needs root");
     }
@@ -57,7 +56,7 @@ fn the_public_secret_counts_only_for_members_and_only_until_all_have_upgraded() 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn a_stranger_that_joins_through_an_older_member_gets_no_stream_to_an_upgraded_one() {
-    let (old, _turn) = (release_binary(RELEASE), Weight::Light.turn());
+    let (old, _turn) = (release_binary(PREVIOUS), Weight::Light.turn());
     let mut mesh = start(2, Some(&old));
     restart_as(&mut mesh, 0, None);
     let stranger = NodePlan { binary: Some(old), ..plan(&mesh, "stranger") }.start();
@@ -81,7 +80,7 @@ fn a_stranger_that_joins_through_an_older_member_gets_no_stream_to_an_upgraded_o
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn members_of_two_users_stay_together_until_they_get_one_secret() {
-    let (old, _turn) = (release_binary(RELEASE), Weight::Light.turn());
+    let (old, _turn) = (release_binary(PREVIOUS), Weight::Light.turn());
     if !is_root() {
         return skip("a second user needs root");
     }
@@ -105,7 +104,7 @@ fn members_of_two_users_stay_together_until_they_get_one_secret() {
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn the_status_lists_the_tokens_from_before_the_last_upgrade() {
-    let (old, _turn) = (release_binary(RELEASE), Weight::Light.turn());
+    let (old, _turn) = (release_binary(PREVIOUS), Weight::Light.turn());
     for mut mesh in [start(2, Some(&old)), Mesh::start_release(2, &old, &[])] {
         let create = |mesh: &Mesh, name: &str| {
             let path = format!("/logmesh/v1/tokens?right=admin&name={name}");
@@ -130,5 +129,3 @@ fn the_status_lists_the_tokens_from_before_the_last_upgrade() {
         assert_eq!(listed(&mesh, 0), [json!(older[1])]);
     }
 }
-
-const RELEASE: &str = "e9e14750";
