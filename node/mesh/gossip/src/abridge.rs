@@ -16,15 +16,6 @@ use logmesh_base::varint::{put_u64, take_u64};
 
 use crate::message::{self, Entry, HEAD_BYTES, Key, Kind, VERSION_AT};
 
-/// How a node encodes its digest for another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
-    /// As chitchat does. All releases read this.
-    Plain,
-    /// Only for nodes that have the fact [`ABRIDGED_KEY`].
-    Abridged,
-}
-
 /// The ids that this node knows, and what the last caller knows.
 pub(crate) struct Abridger {
     own: Key,
@@ -53,15 +44,15 @@ impl Abridger {
         Self { own: Key::of(own), known: HashMap::new(), asked: None }
     }
 
-    /// Returns the abridged form of an outgoing message, or none if it must stay plain. A SYN gets `form`, and a SYN-ACK
-    /// the form of its SYN.
-    pub(crate) fn abridge(&mut self, message: &[u8], form: Form) -> Option<Vec<u8>> {
+    /// Returns the abridged form of an outgoing message, or none if it must stay plain. A SYN-ACK gets the form of
+    /// its SYN, because the previous release sends plain ones to its seeds.
+    pub(crate) fn abridge(&mut self, message: &[u8]) -> Option<Vec<u8>> {
         let (entries, rest) = message::digest(message)?;
         self.learn(&entries);
-        let asked = match (message::kind(message)?, form) {
-            (Kind::Syn, Form::Abridged) => None,
-            (Kind::SynAck, _) => Some(self.asked.take()?),
-            (Kind::Syn, Form::Plain) | (Kind::Ack, _) => return None,
+        let asked = match message::kind(message)? {
+            Kind::Syn => None,
+            Kind::SynAck => Some(self.asked.take()?),
+            Kind::Ack => return None,
         };
         let (with_ids, with_keys): (Vec<Entry<'_>>, _) = entries.into_iter().partition(|entry| match &asked {
             Some(asked) => !asked.contains(&entry.key),
@@ -130,8 +121,8 @@ fn take_numbers(input: &mut &[u8]) -> Option<[u64; 3]> {
     Some([take_u64(input).ok()?, take_u64(input).ok()?, take_u64(input).ok()?])
 }
 
-/// The fact by which a node says that it reads abridged messages and follows the pace of its mesh. It sorts before the
-/// fact with the boot, and so arrives first.
+/// The fact without which the previous release sends plain digests, at the pace of a small mesh. It sorts before the fact
+/// with the boot, and so arrives first.
 pub(crate) const ABRIDGED_KEY: &str = "\0abridged";
 /// Replaces the version of chitchat's format, which is 0.
 const ABRIDGED_VERSION: u8 = 0x80;
@@ -169,13 +160,13 @@ mod tests {
     /// Returns the first of `nodes`, which has known all of them for long.
     fn settled(nodes: Range<u8>) -> Abridger {
         let mut abridger = Abridger::new(&id(nodes.start));
-        (0..TOLD_TIMES).for_each(|_| drop(abridger.abridge(&message(0, nodes.clone()), Form::Abridged)));
+        (0..TOLD_TIMES).for_each(|_| drop(abridger.abridge(&message(0, nodes.clone()))));
         abridger
     }
 
     /// Sends a message. Returns its length on the way, and the message that arrives.
     fn send(from: &mut Abridger, to: &mut Abridger, message: &[u8]) -> (usize, ChitchatMessage) {
-        let abridged = from.abridge(message, Form::Abridged).unwrap();
+        let abridged = from.abridge(message).unwrap();
         (abridged.len(), decoded(&to.restore(abridged).unwrap().message))
     }
 
@@ -208,21 +199,20 @@ mod tests {
     fn a_plain_call_gets_a_plain_answer() {
         let (mut one, mut two) = (settled(0..3), settled(0..3));
         send(&mut one, &mut two, &message(0, 0..3));
-        assert_eq!(one.abridge(&message(0, 0..3), Form::Plain), None);
         assert_eq!(two.restore(message(0, 0..3)).unwrap().message, message(0, 0..3));
-        assert_eq!(two.abridge(&message(1, 0..3), Form::Abridged), None);
+        assert_eq!(two.abridge(&message(1, 0..3)), None);
     }
 
     #[test]
     fn former_ids_are_forgotten() {
         let mut one = settled(0..3);
-        (1..200).for_each(|first| drop(one.abridge(&message(0, first..first + 3), Form::Plain)));
+        (1..200).for_each(|first| drop(one.abridge(&message(0, first..first + 3))));
         assert!(one.known.len() <= 6);
     }
 
     #[test]
     fn the_bytes_do_not_change() {
-        let abridged = settled(0..2).abridge(&message(0, 0..2), Form::Abridged).unwrap();
+        let abridged = settled(0..2).abridge(&message(0, 0..2)).unwrap();
         let numbers = [0x9f, 0x8d, 6, 0, 0xac, 2];
         let key = [241, 204, 111, 153, 6, 187];
         let parts = [&[0x53, 0xb0, 0x80, 0, 1][..], &id(0), &numbers, &[1], &key, &numbers, b"\x07\0logmesh"];
@@ -232,7 +222,7 @@ mod tests {
     proptest! {
         #[test]
         fn damaged_messages_never_panic(at in 0_usize..400, byte in any::<u8>()) {
-            let mut abridged = settled(0..2).abridge(&message(0, 0..5), Form::Abridged).unwrap();
+            let mut abridged = settled(0..2).abridge(&message(0, 0..5)).unwrap();
             let at = at % abridged.len();
             let _ = settled(0..5).restore(abridged[..at].to_vec());
             abridged[at] = byte;

@@ -141,7 +141,7 @@ impl ChitchatTask {
         waiting.drain(..waiting.len().saturating_sub(CALLS_WAITING_MAX));
         for call in calls {
             waiting.push_back(call);
-            let _ = self.handle.gossip(call.to);
+            let _ = self.handle.gossip(call);
         }
     }
 }

@@ -14,12 +14,11 @@ use std::time::Instant;
 use chitchat::{ChitchatId, Serializable};
 use parking_lot::Mutex;
 
-use crate::abridge::{Abridger, Form, Restored};
+use crate::abridge::{Abridger, Restored};
 use crate::encryption::Cipher;
 use crate::former::Admitted;
 use crate::fragment::{Reassembly, split};
 use crate::message::{self, Kind};
-use crate::old::{Judgement, OldRelease};
 use crate::secret::Secret;
 use crate::session::{self, DatagramId, Freshness, Session};
 
@@ -31,7 +30,6 @@ pub(crate) struct Datagrams {
     admitted: Arc<Mutex<Admitted>>,
     session: Session,
     reassembly: Reassembly,
-    old: OldRelease,
     abridger: Abridger,
     /// The most recent SYNs of this node, which are the first messages of a gossip exchange. If a peer drops a SYN and
     /// answers with a greeting, this node sends the SYN again.
@@ -80,7 +78,6 @@ impl Datagrams {
             admitted,
             session: Session::new(),
             reassembly: Reassembly::default(),
-            old: OldRelease::new(own),
             abridger: Abridger::new(&own.serialize_to_vec()),
             syns: VecDeque::new(),
             own_syn_bytes: 0,
@@ -88,15 +85,13 @@ impl Datagrams {
         })
     }
 
-    /// Returns the datagrams that carry `message` to the node at `to`, or `None` if it is too long. Only a SYN
-    /// uses `form`.
-    pub(crate) fn encode(&mut self, to: SocketAddr, message: &[u8], form: Form, now: Instant) -> Option<Vec<Vec<u8>>> {
+    /// Returns the datagrams that carry `message` to the node at `to`, or `None` if it is too long.
+    pub(crate) fn encode(&mut self, to: SocketAddr, message: &[u8], now: Instant) -> Option<Vec<Vec<u8>>> {
         let first = self.session.next_counter();
-        let sent = self.abridger.abridge(message, form).unwrap_or_else(|| message.to_vec());
+        let sent = self.abridger.abridge(message).unwrap_or_else(|| message.to_vec());
         let datagrams = self.wrap(to, &sent, now)?;
         if message::kind(message) == Some(Kind::Syn) {
             self.own_syn_bytes = message.len();
-            self.old.note_own_syn(message, now);
             self.syns.truncate(SYNS_MAX - 1);
             let counters = first..self.session.next_counter();
             self.syns.push_front(Sent { to, counters, message: sent });
@@ -123,7 +118,6 @@ impl Datagrams {
             }
             Freshness::Repeated => Received::Repeated,
             Freshness::Unproven(refused) => Received::Unproven(vec![self.greeting(refused, secret)]),
-            Freshness::OldRelease => self.on_old_fragment(from, secret, now),
         }
     }
 
@@ -160,19 +154,6 @@ impl Datagrams {
     fn on_fragment(&mut self, from: SocketAddr) -> Received {
         match self.reassembly.handle_fragment(from, &self.plain) {
             Ok(Some(message)) => self.on_message(message),
-            Ok(None) => Received::Part,
-            Err(_) => Received::Malformed,
-        }
-    }
-
-    fn on_old_fragment(&mut self, from: SocketAddr, secret: usize, now: Instant) -> Received {
-        match self.old.handle_fragment(from, &self.plain) {
-            Ok(Some((Judgement::Accept, message))) => {
-                self.session.learn(from, 0, secret, now);
-                self.on_message(message)
-            }
-            Ok(Some((Judgement::Refuse, _))) => Received::Unproven(Vec::new()),
-            Ok(Some((Judgement::Ask(syn), _))) => Received::Unproven(self.wrap(from, &syn, now).unwrap_or_default()),
             Ok(None) => Received::Part,
             Err(_) => Received::Malformed,
         }
@@ -219,7 +200,7 @@ mod tests {
 
     impl Node {
         fn encode(&mut self, to: &Node, message: &[u8]) -> Vec<Vec<u8>> {
-            self.datagrams.encode(to.address, message, Form::Plain, Instant::now()).unwrap()
+            self.datagrams.encode(to.address, message, Instant::now()).unwrap()
         }
 
         /// Receives datagrams of the node `from`, and delivers all responses in both directions. Returns the messages

@@ -94,8 +94,7 @@ impl Partial {
 /// headers.
 pub(crate) const DATAGRAM_BYTES_MAX: usize = 1_232;
 /// Maximum fragments of one message, which can then have 290 KiB. The longest messages are SYNs, which contain about
-/// 100 bytes for each node and for each recent restart. Nodes of release d39dcb6 drop messages of more than 64
-/// fragments.
+/// 100 bytes for each node and for each recent restart.
 pub(crate) const FRAGMENTS_MAX: u8 = 250;
 /// Maximum incomplete messages of all senders together: 18 MiB.
 const PARTIALS_MAX: usize = 64;

@@ -21,7 +21,6 @@ mod former;
 mod fragment;
 mod gossip;
 mod message;
-mod old;
 mod port;
 mod rounds;
 mod secret;

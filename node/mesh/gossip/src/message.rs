@@ -98,13 +98,8 @@ pub(crate) fn is_empty_ack(message: &[u8]) -> bool {
     kind(message) == Some(Kind::Ack) && message[HEAD_BYTES..] == [DELTA_END]
 }
 
-/// Returns the heartbeat that the digest in `message` contains for the node with the serialized id `id`.
-pub(crate) fn heartbeat(message: &[u8], id: &[u8]) -> Option<u64> {
-    let at = message.windows(id.len()).position(|part| part == id)?;
-    message[at + id.len()..].first_chunk().map(|bytes| u64::from_le_bytes(*bytes))
-}
-
 /// Returns a SYN whose digest contains a single node.
+#[cfg(test)]
 pub(crate) fn short_syn(id: &[u8], heartbeat: u64) -> Vec<u8> {
     let mut message = vec![0x53, 0xb0, 0, 0, 1, 0];
     message.extend_from_slice(id);
@@ -144,10 +139,11 @@ mod tests {
     fn chitchat_decodes_the_encoded_messages() {
         let id = ChitchatId::new("node", 7, ([127, 0, 0, 1], 1).into()).serialize_to_vec();
         let mut syn = short_syn(&id, 9);
-        assert_eq!((kind(&syn), heartbeat(&syn, &id)), (Some(Kind::Syn), Some(9)));
+        let heartbeat = |message: &[u8]| Some(digest(message)?.0[0].numbers[0]);
+        assert_eq!((kind(&syn), heartbeat(&syn)), (Some(Kind::Syn), Some(9)));
         assert!(matches!(ChitchatMessage::deserialize(&mut &syn[..]), Ok(ChitchatMessage::Syn { .. })));
         ask_for_delta_only(&mut syn);
-        assert_eq!((kind(&syn), heartbeat(&syn, &id)), (Some(Kind::SynAck), Some(9)));
+        assert_eq!((kind(&syn), heartbeat(&syn)), (Some(Kind::SynAck), Some(9)));
         let mut rest = &syn[..];
         assert!(matches!(ChitchatMessage::deserialize(&mut rest), Ok(ChitchatMessage::SynAck { .. })));
         assert!(rest.is_empty());

@@ -13,7 +13,6 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use tokio::time::Instant;
 
-use crate::abridge::{ABRIDGED_KEY, Form};
 use crate::contacts::Contacts;
 use crate::detector::{Detectors, Patience};
 use crate::message::Key;
@@ -46,15 +45,6 @@ pub(crate) struct Run {
     pub(crate) last_live: Instant,
     /// When its last new heartbeat arrived. None for the present run of this node.
     heard: Option<Instant>,
-    /// None until its first facts have arrived.
-    form: Option<Form>,
-}
-
-/// The first message of an exchange that a round has decided on.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Call {
-    pub(crate) to: SocketAddr,
-    pub(crate) form: Form,
 }
 
 impl Rounds {
@@ -87,7 +77,7 @@ impl Rounds {
         }
         let pace = Pace::of(self.size(now));
         self.patience.fixed = pace.silence_intervals.map(|intervals| self.patience.gossip_interval * intervals);
-        for (run, state) in self.runs.iter_mut().zip(chitchat.node_states().values()) {
+        for run in &mut self.runs {
             let detector = detectors.0.get_mut(&run.key).filter(|_| run.id != *chitchat.self_chitchat_id());
             run.heard = detector.as_ref().map(|detector| detector.last);
             let is_live = detector.is_some_and(|detector| detector.update(self.patience, now));
@@ -96,17 +86,12 @@ impl Rounds {
                 self.hurried = if run.is_live { self.hurried } else { Pace::HURRIED_ROUNDS };
             }
             run.is_live = is_live;
-            if run.form.is_none() && state.max_version() > 0 {
-                run.form = Some(if state.contains_key(ABRIDGED_KEY) { Form::Abridged } else { Form::Plain });
-            }
         }
         // On an overloaded host, nodes seem to go and return. Hurrying would add to the load that causes this.
         if is_late {
             self.hurried = 0;
         }
-        // An older release expects the heartbeats of all nodes at the pace of a small mesh.
-        let has_older = self.runs.iter().any(|run| run.is_live && run.form == Some(Form::Plain));
-        self.pace = if self.hurried > 0 || has_older { pace.hurried() } else { pace };
+        self.pace = if self.hurried > 0 { pace.hurried() } else { pace };
     }
 
     /// Returns the runs in the order of chitchat's states.
@@ -114,8 +99,8 @@ impl Rounds {
         &self.runs
     }
 
-    /// Returns the calls of this round.
-    pub(crate) fn calls(&mut self, contacts: &Contacts, now: Instant) -> Vec<Call> {
+    /// Returns the addresses to call in this round.
+    pub(crate) fn calls(&mut self, contacts: &Contacts, now: Instant) -> Vec<SocketAddr> {
         let others = self.runs.iter().filter(|run| run.heard.is_some());
         let (live, dead): (Vec<&Run>, Vec<&Run>) = others.partition(|run| run.is_live);
         let usual = if live.is_empty() { &dead } else { &live };
@@ -127,17 +112,15 @@ impl Rounds {
         let is_suspect =
             |run: &&Run| run.heard.zip(self.patience.fixed).is_some_and(|(heard, limit)| now - heard > limit / 2);
         called.extend(live.iter().copied().filter(is_suspect).collect::<Vec<_>>().choose(&mut self.random));
-        let call = |run: &Run| Call { to: run.id.gossip_advertise_addr, form: run.form.unwrap_or(Form::Plain) };
-        let mut calls: Vec<Call> = called.into_iter().map(call).collect();
-        // With live peers, contacts are called less often, because these peers call them too. Any release may run there.
+        let mut calls = Vec::from_iter(called.iter().map(|run| run.id.gossip_advertise_addr));
+        // With live peers, contacts are called less often, because these peers call them too.
         let count = match live.is_empty() {
             true => CONTACTS_WHILE_ISOLATED,
             false => usize::from(self.count.is_multiple_of(self.pace.contact_rounds)),
         };
         if count > 0 {
             let reached = live.iter().map(|run| run.id.gossip_advertise_addr).chain([self.advertise]).collect();
-            let drawn = contacts.draw(count, &reached, &mut self.random);
-            calls.extend(drawn.into_iter().map(|to| Call { to, form: Form::Plain }));
+            calls.extend(contacts.draw(count, &reached, &mut self.random));
         }
         calls
     }
@@ -162,7 +145,7 @@ impl Rounds {
                 detector.begin_window();
                 detector.last
             });
-            self.runs.push(Run { id: id.clone(), key, node, is_live: false, last_live: now, heard, form: None });
+            self.runs.push(Run { id: id.clone(), key, node, is_live: false, last_live: now, heard });
             self.hurried = Pace::HURRIED_ROUNDS;
         }
     }

@@ -38,8 +38,6 @@ pub(crate) enum Freshness {
     Repeated,
     /// The datagram does not contain this node's current session. It is a first contact or a replay.
     Unproven(DatagramId),
-    /// The sender runs release d39dcb6, whose datagrams contain no proof.
-    OldRelease,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,10 +85,7 @@ impl Session {
     /// Checks by its nonce whether a correctly encrypted datagram is new, and marks its counter as used.
     pub(crate) fn judge(&mut self, nonce: &Nonce) -> Freshness {
         let [sender, recipient, counter] = parts(nonce);
-        if counter >= COUNTERS_END {
-            return Freshness::OldRelease;
-        }
-        if sender == self.own {
+        if sender == self.own || counter >= COUNTERS_END {
             return Freshness::Repeated;
         }
         if recipient == self.own && self.counters.len() >= SESSIONS_MAX && !self.counters.contains_key(&sender) {
@@ -161,8 +156,7 @@ impl Window {
     }
 }
 
-/// Upper bound of counters, enough for a million datagrams per second during 12 days. Nodes of release d39dcb6 use
-/// random nonces, which are recognised because they almost always exceed this bound.
+/// Upper bound of counters, enough for a million datagrams per second during 12 days. Datagrams beyond it are dropped.
 const COUNTERS_END: u64 = 1 << 40;
 /// Maximum number of peers' sessions to remember. At the limit, this node forgets them all and starts a new session. A
 /// guess: enough for several restarts of each member.

@@ -12,7 +12,6 @@ use chitchat::{ChitchatId, ChitchatMessage, Deserializable, Serializable};
 use parking_lot::Mutex;
 use tracing::{debug, error, warn};
 
-use crate::abridge::Form;
 use crate::counters::Counts;
 use crate::datagrams::{Datagrams, Received};
 use crate::detector::Detectors;
@@ -21,7 +20,6 @@ use crate::former::Admitted;
 use crate::fragment::DATAGRAM_BYTES_MAX;
 use crate::message;
 use crate::port::Port;
-use crate::rounds::Call;
 use crate::secret::Secret;
 
 /// Opens encrypted sockets on a UDP socket that is already bound, so that chitchat can restart on the same port.
@@ -40,7 +38,7 @@ pub(crate) struct EncryptedTransport {
 #[derive(Default)]
 pub(crate) struct Exchanges {
     /// The calls that the rounds have asked chitchat to make. The socket drops all other SYNs.
-    pub(crate) calls: VecDeque<Call>,
+    pub(crate) calls: VecDeque<SocketAddr>,
     /// The heartbeats that the socket has received.
     pub(crate) detectors: Detectors,
     /// The highest heartbeat of this instance of chitchat that a peer has reported.
@@ -84,14 +82,15 @@ impl Socket for EncryptedSocket {
     /// Sends `message`. Never returns an error, because chitchat would log every one. Gossip repeats lost messages
     /// anyway.
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
-        let form = if matches!(message, ChitchatMessage::Syn { .. }) { self.take_call(to) } else { Some(Form::Plain) };
-        let Some(form) = form else { return Ok(()) };
+        if matches!(message, ChitchatMessage::Syn { .. }) && self.take_call(to).is_none() {
+            return Ok(());
+        }
         self.message.clear();
         message.serialize(&mut self.message);
         if message::is_empty_ack(&self.message) {
             return Ok(());
         }
-        let Some(datagrams) = self.datagrams.encode(to, &self.message, form, Instant::now()) else {
+        let Some(datagrams) = self.datagrams.encode(to, &self.message, Instant::now()) else {
             self.counts.oversized.add(1);
             if self.oversized_warning.is_due() {
                 let bytes = self.message.len();
@@ -130,9 +129,9 @@ impl Socket for EncryptedSocket {
 }
 
 impl EncryptedSocket {
-    fn take_call(&self, to: SocketAddr) -> Option<Form> {
+    fn take_call(&self, to: SocketAddr) -> Option<SocketAddr> {
         let calls = &mut self.exchanges.lock().calls;
-        calls.remove(calls.iter().position(|call| call.to == to)?).map(|call| call.form)
+        calls.remove(calls.iter().position(|call| *call == to)?)
     }
 
     fn handle_datagram(&mut self, bytes: usize, from: SocketAddr) -> Option<ChitchatMessage> {
