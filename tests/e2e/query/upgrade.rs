@@ -4,12 +4,12 @@ use serde_json::json;
 
 use super::moved::{ask, push};
 use crate::harness::{Mesh, Weight, count, now_nanos};
-use crate::versions::upgrade::release_binary;
+use crate::versions::upgrade::{PREVIOUS, release_binary};
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn both_releases_coordinate_each_kind_of_scan_and_moved_labels_get_a_warning() {
-    let (old, _turn) = (release_binary("e9e14750"), Weight::Light.turn());
+    let (old, _turn) = (release_binary(PREVIOUS), Weight::Light.turn());
     let mut mesh = Mesh::start_release(2, &old, &[]);
     mesh.nodes[0].terminate();
     mesh.nodes[0].plan.binary = None;
