@@ -291,8 +291,7 @@ impl Node<'_> {
         self.tenant.map(|tenant| ("X-Scope-OrgID", tenant))
     }
 
-    /// Returns the entries that match, with the routes of queries. The range includes its end, as in a delete
-    /// request.
+    /// Returns the entries that match, with the routes of queries. The range includes its end, as in a delete request.
     fn preview(&self, logql: &str, range: &TimeRange) -> Result<Preview, Failure> {
         #[derive(Deserialize)]
         struct Reply {
