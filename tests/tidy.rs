@@ -331,7 +331,7 @@ const CRATES: Uses = &[
     ("node/server/api", &["analysis", "base", "collect", "experiment", "logql", "protocol"]),
     (
         "node/server/settings",
-        &["bucket", "collect", "gossip", "http", "ingest", "kubernetes", "logql", "protocol", "store", "template"],
+        &["bucket", "collect", "gossip", "http", "ingest", "kubernetes", "logql", "protocol", "template"],
     ),
     ("node/mesh/runtime", &["bucket", "collect", "gossip", "ingest", "logql", "protocol", "settings", "store"]),
     (

@@ -12,7 +12,6 @@ use logmesh_protocol::id::{Boot, JournalId, NodeId};
 use logmesh_protocol::record::{ChunkWriter, Labels, put_metadata};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::time::Timestamp;
-use logmesh_protocol::version::DiskFormat;
 use logmesh_store::{Append, Commit, ScanRequest, Settings, Store};
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_assert_eq, prop_oneof};
@@ -153,7 +152,6 @@ impl Stored {
         let directory = TempDir::new().expect("a directory");
         let settings = Settings { disk_reserve_bytes: 0, ..Settings::default() };
         let store = Store::open(&directory.path().join("store"), settings).expect("a new store").0;
-        store.raise_format(DiskFormat::PRESENT).expect("a writable store");
         let journal = JournalId { node: NodeId::from_bytes([1; 32]), boot: Boot::from_bytes([2; 16]) };
         let segment = SegmentId { window: Window(480_000), journal, part: 0 };
         let mut times = (1..).map(|millis| segment.window.start().saturating_add(Duration::from_millis(millis)));

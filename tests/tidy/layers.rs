@@ -176,7 +176,7 @@ const STORE: Layers = &[
     ("database", "format readers foreign db files held tail pieces read_extents index partial window_index contents marks drop"),
     (
         "operations",
-        "summaries index_builder window_ids indexing frames verify quarantine commit writer seal coalesce adopt idle merge sweep
+        "summaries index_builder window_ids indexing frames verify quarantine commit writer seal coalesce convert adopt idle merge sweep
          reclaim pack vital salvage rebuild_ledger recover open erase scan",
     ),
     ("interface", "store tenants gather restore damage"),

@@ -200,6 +200,7 @@ impl App {
         let stats = self.store.stats();
         health.unsummarized_segments.set(number(stats.unsummarized_segments));
         health.uncoalesced_segments.set(number(stats.uncoalesced_segments));
+        health.unconverted_segments.set(number(stats.unconverted_segments));
         health.unindexed_hours.set(number(stats.unindexed_windows));
         health.scrub_overdue.set(i64::from(repair.scrub.is_overdue));
         self.metrics.set_repair(&repair);

@@ -33,6 +33,7 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     jobs.spawn("requests", tasks::Requests::new(app.clone(), requests, local), |requests| requests.answer().boxed());
     jobs.spawn("join", join, |join| join.run().boxed());
     jobs.spawn("tidy", app.clone(), |app| tasks::tidy_store(&app.store).boxed());
+    jobs.spawn("convert", app.clone(), |app| tasks::convert(app).boxed());
     jobs.spawn("summaries", app.clone(), |app| tasks::summarize(&app.store).boxed());
     jobs.spawn("index", app.clone(), |app| tasks::index(&app.store).boxed());
     jobs.spawn("cache", app.clone(), |app| {

@@ -173,7 +173,6 @@ fn divide_resources(config: &mut Config) -> Result<(Descriptors, StoreSettings),
     let settings = StoreSettings {
         disk_reserve_bytes: config.own.disk_reserve.bytes,
         disk_reserve_percent: config.own.disk_reserve.percent,
-        compression: config.own.compression,
         open_files_max: descriptors.tables,
         coalesced_bytes_max: if config.is_forwarder() { 0 } else { settings.coalesced_bytes_max },
         ..settings

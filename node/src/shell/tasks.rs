@@ -57,14 +57,38 @@ pub(super) async fn coalesce(app: &App) -> Outcome {
         while mesh.ask(|replica, _| replica.may_coalesce()).await.ok_or_else(Failure::no_state_machine)? {
             let coalesced = run_on(store, Store::coalesce).await?;
             let coalesced = coalesced.inspect_err(|error| warn!(%error, "cannot coalesce extents; trying again soon"));
-            let Ok(Some(extent @ ExtentId { segment, .. })) = coalesced else { break };
-            mesh.tell(Input::Coalesced(extent)).await;
-            if let Ok(all) = run_on(store, move |store| store.extents(&segment)).await? {
-                let (batches, bytes) = (all.iter().map(|it| it.id.seqs().len()), all.iter().map(|it| it.bytes));
-                mesh.tell(Input::Measured { segment, batches: batches.sum(), bytes: bytes.sum() }).await;
-            }
+            let Ok(Some(extent)) = coalesced else { break };
+            tell_replaced(app, &[extent]).await?;
         }
     }
+}
+
+/// Lets the store convert extents of old formats while the node has time to spare, for at most half of that time.
+pub(super) async fn convert(app: &App) -> Outcome {
+    loop {
+        sleep(TIDY_EVERY).await;
+        while app.mesh.ask(|replica, _| replica.may_coalesce()).await.ok_or_else(Failure::no_state_machine)? {
+            let (began, converted) = (Instant::now(), run_on(&app.store, Store::convert).await?);
+            let converted = converted.inspect_err(|error| warn!(%error, "cannot convert extents; trying again soon"));
+            let Ok(Some(extents)) = converted else { break };
+            tell_replaced(app, &extents).await?;
+            sleep(began.elapsed()).await;
+        }
+    }
+}
+
+/// Tells the state machine of extents of one segment that the store has sealed again.
+async fn tell_replaced(app: &App, extents: &[ExtentId]) -> Outcome {
+    let (store, mesh) = (&app.store, &app.mesh);
+    let Some(&ExtentId { segment, .. }) = extents.first() else { return Ok(()) };
+    for extent in extents {
+        mesh.tell(Input::Coalesced(*extent)).await;
+    }
+    if let Ok(all) = run_on(store, move |store| store.extents(&segment)).await? {
+        let (batches, bytes) = (all.iter().map(|it| it.id.seqs().len()), all.iter().map(|it| it.bytes));
+        mesh.tell(Input::Measured { segment, batches: batches.sum(), bytes: bytes.sum() }).await;
+    }
+    Ok(())
 }
 
 /// Lets the store build the indexes of windows, for at most half of the time.

@@ -100,6 +100,7 @@ const JOBS: &[&str] = &[
     "coalesce",
     "collect",
     "contacts",
+    "convert",
     "costs",
     "cross-checks",
     "disk",

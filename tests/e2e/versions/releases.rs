@@ -53,13 +53,14 @@ fn record_a_release() {
     check_interface(&release);
 }
 
-/// Asks about the data as the release left it, and again when the binary under test has sealed the rest.
+/// Asks about the data as the release left it, and again when the binary under test has converted it and sealed the rest.
 fn check_answers(release: &Path) {
     let mut session = Session::open(&binary(), release);
     for is_sealed in [false, true] {
         if is_sealed {
             session.restart(&[session::SEAL_SOON]);
             session.wait_sealed();
+            session.wait_converted();
         }
         let mut wrong = Vec::new();
         for (call, expected) in read_calls(&release.join("answers.txt")) {

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use logmesh_gossip::Secret;
 use logmesh_ingest::Limits;
-use logmesh_store::Compression;
 
 mod alerts;
 mod archive;
@@ -142,8 +141,8 @@ pub struct Own {
     pub seal_bytes: u64,
     /// How long a tail must receive no batches before it is sealed.
     pub seal_after_quiet: Duration,
-    /// The compression of sealed text.
-    pub compression: Compression,
+    /// Has no effect.
+    pub compression: String,
     /// Free disk space below which pushes are refused.
     pub disk_reserve: Reserve,
     /// The budget of memory in bytes.
@@ -314,7 +313,7 @@ impl Default for Own {
             seal_bytes: machine.seal_bytes,
             seal_after_quiet: machine.seal_after,
             // Disk space matters more than search speed to most users.
-            compression: Compression::Zstd,
+            compression: "zstd".to_owned(),
             // A guess: RocksDB needs space to flush and compact acknowledged data.
             disk_reserve: Reserve { bytes: 1 << 30, percent: 0 },
             memory: memory::DEFAULT_BYTES,

@@ -8,7 +8,7 @@ use logmesh_base::varint::take_u64;
 use crate::bytes::WIDE;
 use crate::column::{Numbers, Shapes};
 use crate::directory::Directory;
-use crate::encode::{HEADER_BYTES, Version};
+use crate::encode::{HEADER_BYTES, VERSION, VERSION_WITHOUT_TABLES};
 use crate::error::BlockError;
 use crate::frames::{Frames, Storage, expand};
 use crate::limits::{DIRECTORY_BYTES_MAX, ROWS_MAX, TEXT_BYTES_MAX};
@@ -20,7 +20,6 @@ use crate::search::Searcher;
 
 /// A block whose directory has been read. Its frames are read, verified and decompressed when they are first needed.
 pub struct Block<'a> {
-    version: Version,
     pub(crate) directory: Directory,
     pub(crate) frames: Frames<'a>,
     pub(crate) row_count: usize,
@@ -61,7 +60,7 @@ impl<'a> Block<'a> {
         let (raw_len, rest) = rest.split_first_chunk().ok_or(BlockError::Unreadable)?;
         let checksum = rest.first_chunk().ok_or(BlockError::Unreadable)?;
         let (stored_len, raw_len) = (u32::from_le_bytes(*stored_len) as usize, u32::from_le_bytes(*raw_len) as usize);
-        if !(1..=Version::Fields as u8).contains(version)
+        if ![VERSION_WITHOUT_TABLES, VERSION].contains(version)
             || stored_len > DIRECTORY_BYTES_MAX * 2
             || raw_len > DIRECTORY_BYTES_MAX
         {
@@ -73,34 +72,21 @@ impl<'a> Block<'a> {
             None => expand(storage.read(HEADER_BYTES..start)?, raw_len, u64::from_le_bytes(*checksum))?,
         };
         let input = &mut &stored[..];
-        let frames = Frames::take(input, storage, start, *version > 1)?;
-        let version = if *version == Version::Fields as u8 { Version::Fields } else { Version::Shapes };
-        let layout = frames.layout_after(if version == Version::Fields { take_u64(input)? } else { 0 })?;
-        let (directory, layout) = Directory::decode((input, version), layout, row_count, stream_starts.len())?;
+        let (frames, has_tables) = (Frames::take(input, storage, start)?, *version == VERSION);
+        let layout = frames.layout_after(if has_tables { take_u64(input)? } else { 0 })?;
+        let (directory, layout) = Directory::decode((input, has_tables), layout, row_count, stream_starts.len())?;
         frames.check(&layout)?;
         if kept.is_none() {
             storage.offer_directory([&header, &stored]);
         }
-        Ok(Self {
-            version,
-            directory,
-            frames,
-            row_count,
-            stream_starts: stream_starts.to_vec(),
-            places: OnceCell::new(),
-        })
+        Ok(Self { directory, frames, row_count, stream_starts: stream_starts.to_vec(), places: OnceCell::new() })
     }
 
     /// Returns a block with other lines, whose times, lengths and metadata must not be read.
     pub(crate) fn with_lines(&self, lines: Shapes, frames: Frames<'a>) -> Self {
         let (row_count, metadata, lengths) = (lines.row_count, StoredMetadata::None, Numbers::default());
         let directory = Directory { text_len: 0, timestamps: self.directory.timestamps, metadata, lengths, lines };
-        Self { version: self.version, directory, frames, row_count, stream_starts: Vec::new(), places: OnceCell::new() }
-    }
-
-    /// Returns the version of the block. Version 1 counts as [`Version::Shapes`].
-    pub fn version(&self) -> Version {
-        self.version
+        Self { directory, frames, row_count, stream_starts: Vec::new(), places: OnceCell::new() }
     }
 
     /// Returns the time of each row in nanoseconds.

@@ -131,12 +131,6 @@ fn mix(hash: u64, word: u64) -> u64 {
     (product as u64) ^ (product >> 64) as u64
 }
 
-/// Converts the ASCII letters among eight bytes to lower case.
-#[inline]
-pub(crate) fn lower_case(word: u64) -> u64 {
-    word | within(word, b'A', b'Z') >> 2
-}
-
 /// Returns the highest bit of each byte of `word` that is between two ASCII characters, both included.
 #[inline]
 pub(crate) fn within(word: u64, first: u8, last: u8) -> u64 {
@@ -195,7 +189,6 @@ mod tests {
         for pair in 0..=u16::MAX {
             let word = u64::from(pair) * 0x0001_0001_0001_0001;
             let bytes = word.to_le_bytes();
-            assert_eq!(lower_case(word).to_le_bytes(), bytes.map(|byte| byte.to_ascii_lowercase()));
             assert_eq!(within(word, 0, b'"').to_le_bytes(), bytes.map(|byte| u8::from(byte <= b'"') << 7));
         }
     }

@@ -6,7 +6,6 @@ use logmesh_base::rows::Syntax;
 use logmesh_base::varint::{take_bytes, take_i64, take_u64};
 
 use crate::column::{Column, Format, Kind, Numbers, Shape, Shapes, Strings, bytes_of};
-use crate::encode::Version;
 use crate::error::BlockError;
 use crate::forms::LEVELS;
 use crate::frames::{Class, Layout, Piece};
@@ -52,7 +51,7 @@ impl Directory {
     /// Decodes the directory of a block with this number of rows and streams. Adds its pieces to `layout`, and
     /// returns it.
     pub(crate) fn decode(
-        (input, version): (&[u8], Version),
+        (input, has_tables): (&[u8], bool),
         layout: Layout,
         rows: usize,
         streams: usize,
@@ -68,7 +67,7 @@ impl Directory {
         }
         let unit = 10i64.pow(u32::from(exponent));
         let timestamps = Timestamps { unit, firsts: reader.numbers(streams)?, differences: reader.numbers(rows)? };
-        let metadata = reader.metadata(rows, version)?;
+        let metadata = reader.metadata(rows, has_tables)?;
         let lengths = reader.numbers(rows)?;
         let lines = reader.shapes(rows, 1)?;
         if !reader.input.is_empty() {
@@ -99,8 +98,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn metadata(&mut self, rows: usize, version: Version) -> Result<StoredMetadata, BlockError> {
-        let description = if version == Version::Fields { take_bytes(&mut self.input)? } else { &[] };
+    fn metadata(&mut self, rows: usize, has_tables: bool) -> Result<StoredMetadata, BlockError> {
+        let description = if has_tables { take_bytes(&mut self.input)? } else { &[] };
         if !description.is_empty() {
             let table = Some(Table::decode(description, rows)?).filter(|table| table.syntax == Syntax::Metadata);
             return Ok(StoredMetadata::Table(Box::new(table.ok_or(BlockError::Damaged)?)));

@@ -7,7 +7,7 @@ use crate::bytes::{Span, Values, WIDE};
 use crate::column::Kind;
 use crate::error::BlockError;
 use crate::frames::{Class, Compressors};
-use crate::index::{EncodedIndex, IndexBuilder};
+use crate::index::EncodedIndex;
 use crate::limits::{COLUMNS_MAX, DIRECTORY_BYTES_MAX};
 use crate::rows::Rows;
 use crate::split::{FoundShape, Split, Splitting};
@@ -16,7 +16,6 @@ use crate::writer::{SPLIT, TABLE, Writer};
 
 /// Encodes blocks. Keeps its buffers between them.
 pub struct Encoder {
-    version: Version,
     zstd: Compressors,
     writer: Writer,
     lines: Level,
@@ -24,23 +23,12 @@ pub struct Encoder {
     strings: Level,
 }
 
-/// A version of the format that the encoder can write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Version {
-    /// Version 2: all lines are split into shapes. Version 1 has no quoted shapes, and does not sort its frames by size.
-    Shapes = 2,
-    /// Version 3: JSON, logfmt and metadata are stored in tables.
-    Fields = 3,
-}
-
 /// An encoded block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Encoded {
     /// The block.
     pub bytes: Vec<u8>,
-    /// The filter, for [`Filter::open`](crate::Filter::open). Empty from version 3 on.
-    pub filter: Vec<u8>,
-    /// The rows [with escaped letters](logmesh_base::escapes::has_escaped_letters). Empty unless the block has an index.
+    /// The rows [with escaped letters](logmesh_base::escapes::has_escaped_letters).
     pub escaped_rows: Vec<u32>,
 }
 
@@ -62,13 +50,9 @@ pub(crate) struct Hole {
 }
 
 impl Encoder {
-    /// Returns an encoder for blocks of this version. Fails if there is no memory for the compressor.
-    pub fn new(version: Version) -> Result<Self, BlockError> {
-        let zstd = Compressors::new()?;
-        let mut writer = Writer::default();
-        writer.index = (version == Version::Fields).then(IndexBuilder::default);
-        writer.filter.is_unused = writer.index.is_some();
-        Ok(Self { version, zstd, writer, lines: Level::new(), strings: Level::new() })
+    /// Returns an encoder. Fails if there is no memory for the compressor.
+    pub fn new() -> Result<Self, BlockError> {
+        Ok(Self { zstd: Compressors::new()?, writer: Writer::default(), lines: Level::new(), strings: Level::new() })
     }
 
     /// Encodes the rows as a block.
@@ -97,26 +81,20 @@ impl Encoder {
                 values,
             )
         })?;
-        let (bytes, mut escaped_rows) = (self.finish()?, Vec::new());
-        if let Some(index) = &mut self.writer.index {
-            index.add_lines(lines, &tables.table_of);
-            escaped_rows = index.add_escaped(lines, rows);
-            index.end_block(rows, bytes.len());
-        }
-        Ok(Encoded { bytes, filter: self.writer.filter.finish(rows.text.len()), escaped_rows })
+        let (bytes, index) = (self.finish()?, &mut self.writer.index);
+        index.add_lines(lines, &tables.table_of);
+        let escaped_rows = index.add_escaped(lines, rows);
+        index.end_block(rows, bytes.len());
+        Ok(Encoded { bytes, escaped_rows })
     }
 
-    /// Returns the index of all blocks that were encoded, or `None` if each has a filter instead.
-    pub fn into_index(self) -> Option<EncodedIndex> {
-        self.writer.index.map(IndexBuilder::finish)
+    /// Returns the index of all blocks that were encoded.
+    pub fn into_index(self) -> EncodedIndex {
+        self.writer.index.finish()
     }
 
-    /// Writes the frames of the tables, and begins the directory with their number if the version has tables.
+    /// Writes the frames of the tables, and begins the directory with their number.
     fn put_tables(&mut self, rows: &Rows<'_>, lines: Values<'_>) -> Result<Tables, BlockError> {
-        if self.version == Version::Shapes {
-            self.writer.frames.end_tables();
-            return Ok(Tables::default());
-        }
         self.writer.columns_left = COLUMNS_MAX;
         self.writer.skips_letters = true;
         let tables = Tables::put(&mut self.writer, &mut self.strings, rows, lines)?;
@@ -149,11 +127,9 @@ impl Encoder {
     }
 
     /// Writes the distinct metadata, then for each row the index of its metadata. If no row has metadata, writes an
-    /// empty list and no indexes. In version 3, the description of a table comes first, and replaces both unless it is empty.
+    /// empty list and no indexes. The description of a table comes first, and replaces both unless it is empty.
     fn put_metadata(&mut self, rows: &Rows<'_>, table: &[u8]) -> Result<(), BlockError> {
-        if self.version == Version::Fields {
-            put_bytes(&mut self.writer.directory, table);
-        }
+        put_bytes(&mut self.writer.directory, table);
         if !table.is_empty() {
             return Ok(());
         }
@@ -176,7 +152,7 @@ impl Encoder {
         let stored = self.zstd.compress(&directory, false)?;
         let mut out =
             Vec::with_capacity(HEADER_BYTES + stored.len() + frames.iter().map(|frame| frame.len()).sum::<usize>());
-        out.push(self.version as u8);
+        out.push(VERSION);
         out.extend_from_slice(&(stored.len() as u32).to_le_bytes());
         out.extend_from_slice(&(directory.len() as u32).to_le_bytes());
         out.extend_from_slice(&XxHash3_64::oneshot(&stored).to_le_bytes());
@@ -221,10 +197,7 @@ pub(crate) fn put_shapes(
             put_bytes(&mut writer.directory, table);
             continue;
         }
-        writer.add_grams(&found.skeleton);
-        if found.kind != Kind::Text {
-            writer.filter.add_tokens(&found.skeleton);
-        }
+        writer.add_letters([&found.skeleton[..]]);
         let count = found.holes();
         holes.resize_with(holes.len().max(count), Hole::default);
         collect(split, rows, values.buffer, &mut holes[..count]);
@@ -337,9 +310,13 @@ impl Writer {
     fn clear(&mut self) {
         self.directory.clear();
         self.frames.clear();
-        self.filter.clear();
     }
 }
+
+/// The version of new blocks.
+pub(crate) const VERSION: u8 = 3;
+/// The version of the blocks of disk format 5. They have no tables, and are otherwise the same.
+pub(crate) const VERSION_WITHOUT_TABLES: u8 = 2;
 
 /// Size of a block's header: the version, and the compressed length, decompressed length and checksum of the directory.
 pub(crate) const HEADER_BYTES: usize = 1 + 4 + 4 + 8;

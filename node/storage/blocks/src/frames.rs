@@ -283,12 +283,7 @@ struct Frame<'a> {
 impl<'a> Frames<'a> {
     /// Takes the table of frames from the front of `input`. The first frame starts at `start`. `are_sorted` says
     /// whether the block stores its frames in the order of their sizes.
-    pub(crate) fn take(
-        input: &mut &[u8],
-        storage: &'a dyn Storage,
-        mut start: usize,
-        are_sorted: bool,
-    ) -> Result<Self, BlockError> {
+    pub(crate) fn take(input: &mut &[u8], storage: &'a dyn Storage, mut start: usize) -> Result<Self, BlockError> {
         let count = take_u64(input)?;
         // Each entry has at least ten bytes.
         if count > input.len() as u64 / 10 {
@@ -306,9 +301,7 @@ impl<'a> Frames<'a> {
             frames.push(Frame { start, stored_len, raw_len: raw_len as u32, checksum, raw: OnceCell::new() });
         }
         let mut stored: Vec<&mut Frame<'_>> = frames.iter_mut().collect();
-        if are_sorted {
-            stored.sort_by_key(|frame| frame.stored_len);
-        }
+        stored.sort_by_key(|frame| frame.stored_len);
         for frame in stored {
             frame.start = start;
             start = start.checked_add(frame.stored_len).ok_or(BlockError::Damaged)?;

@@ -161,7 +161,7 @@ pub const SETS: usize = 3;
 /// The index of the set with the ids.
 pub const ID_SET: usize = 1;
 
-/// Version of the format. Version 1 is the [`Filter`](crate::Filter) of a single block.
+/// Version of the format.
 const VERSION: u8 = 2;
 
 #[cfg(test)]

@@ -19,7 +19,6 @@ mod directory;
 mod encode;
 mod error;
 mod excerpt;
-mod filter;
 mod forms;
 mod frames;
 mod holes;
@@ -50,9 +49,8 @@ mod writer;
 
 pub use block::{Block, Text};
 pub use counts::{CountReader, StreamCount};
-pub use encode::{Encoded, Encoder, Version};
+pub use encode::{Encoded, Encoder};
 pub use error::{BlockError, Unreadable};
-pub use filter::Filter;
 pub use frames::Storage;
 pub use index::{Candidates, EncodedIndex, ID_SET, Index, Indexed, Probe, SETS};
 pub use index::{add_marks, marks_admit_field, marks_admit_spelling};

@@ -6,7 +6,6 @@ use std::cell::OnceCell;
 use memchr::memmem::Finder;
 
 use crate::bytes::{groups, is_token};
-use crate::filter::{TOKEN_BYTES_MIN, grams, key};
 
 /// A string to search for in the lines of blocks.
 #[derive(Clone, Debug)]
@@ -17,33 +16,18 @@ pub struct Needle {
     /// A string that the skeleton (constant text) of a plain-text line must contain if the needle lies partly in a hole
     /// and partly outside. `None` if this is impossible.
     pub(crate) core: Option<Vec<u8>>,
-    /// What a filter must contain.
-    pub(crate) grams: Vec<u16>,
-    pub(crate) tokens: Vec<LongToken>,
-}
-
-/// A token of a needle that is long enough to be looked up in filters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LongToken {
-    pub(crate) key: u64,
-    pub(crate) len: usize,
-    /// Whether the needle has a character before this token. If not, the token in a matching line may begin earlier.
-    pub(crate) begins: bool,
 }
 
 impl Needle {
     /// Returns a needle for lines that contain `bytes`. With `ignore_case`, the case of ASCII letters does not matter.
     pub fn new(bytes: &[u8], ignore_case: bool) -> Self {
         let bytes = if ignore_case { bytes.to_ascii_lowercase() } else { bytes.to_vec() };
-        let (mut core, mut tokens, mut start) = (Vec::new(), Vec::new(), 0);
+        let (mut core, mut start) = (Vec::new(), 0);
         while start < bytes.len() {
             let len = bytes[start..].iter().position(|byte| !is_token(*byte)).unwrap_or(bytes.len() - start);
             let token = &bytes[start..start + len];
             if token.iter().any(u8::is_ascii_digit) {
                 core.push(0);
-                if len >= TOKEN_BYTES_MIN {
-                    tokens.push(LongToken { key: key(token), len, begins: start > 0 });
-                }
             } else if start > 0 && start + len < bytes.len() {
                 core.extend_from_slice(token);
             }
@@ -54,7 +38,7 @@ impl Needle {
             }
         }
         let core = bytes.iter().any(|byte| !is_token(*byte)).then_some(core);
-        Self { grams: grams(&bytes), bytes, ignore_case, core, tokens }
+        Self { bytes, ignore_case, core }
     }
 
     /// Returns the pattern of values that contain the needle.

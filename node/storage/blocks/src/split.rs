@@ -31,7 +31,7 @@ pub(crate) struct Split {
 #[derive(Clone, Copy)]
 pub(crate) enum Splitting<'a> {
     /// As lines: recognises JSON, logfmt and quotes. `table_of` has for each line the number of its table from 1 on, or 0. Each
-    /// table gets the shape with its number. `table_of` is empty if the block cannot have tables.
+    /// table gets the shape with its number.
     Lines { table_of: &'a [u8] },
     /// Into shapes of [`Kind::Text`].
     Text,

@@ -1,6 +1,8 @@
 //! Property tests of whole blocks: lines of all kinds come back byte for byte, and damage is detected.
 
-use logmesh_base::varint::take_u64;
+use std::sync::LazyLock;
+
+use logmesh_base::varint::{take_bytes, take_u64};
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 use proptest::sample::select;
@@ -9,7 +11,7 @@ use twox_hash::XxHash3_64;
 use crate::encode::HEADER_BYTES;
 use crate::frames::expand;
 use crate::table::tests::Source;
-use crate::{Block, BlockError, Encoder, Filter, Needle, RowSet, Rows, Storage, Version};
+use crate::{Block, BlockError, Encoder, Needle, RowSet, Rows, Storage};
 
 /// Values at the limits of what each type of column can store.
 fn value() -> impl Strategy<Value = String> {
@@ -89,7 +91,8 @@ pub(crate) fn line() -> impl Strategy<Value = Vec<u8>> {
 
 /// Lists of lines. In most lists, many lines follow the same template, so that columns have enough values.
 pub(crate) fn lines() -> impl Strategy<Value = Vec<Vec<u8>>> {
-    prop_oneof![crate::table::tests::lines(), similar_lines()]
+    let frozen = select(&FROZEN[..]).prop_map(|(lines, _)| lines);
+    prop_oneof![2 => crate::table::tests::lines(), 2 => similar_lines(), 1 => frozen]
 }
 
 fn similar_lines() -> impl Strategy<Value = Vec<Vec<u8>>> {
@@ -132,17 +135,28 @@ pub(crate) fn join(lines: &[Vec<u8>]) -> (Vec<u8>, Vec<u32>) {
     (lines.concat(), ends.collect())
 }
 
-/// Encodes lines without other data. One in four numbers of lines gets the old version.
-pub(crate) fn encode(lines: &[Vec<u8>]) -> crate::Encoded {
-    encode_as(if lines.len() % 4 == 1 { Version::Shapes } else { Version::Fields }, lines)
-}
+/// Blocks of version 2 with their lines. The file has the number of rows and the bytes of each, and must never change.
+static FROZEN: LazyLock<Vec<(Lines, &[u8])>> = LazyLock::new(|| {
+    let input = &mut &include_bytes!("version-2.bin")[..];
+    let blocks = std::iter::from_fn(|| take_u64(input).ok().zip(take_bytes(input).ok()));
+    Vec::from_iter(blocks.map(|(rows, bytes)| {
+        let text = open(&bytes, rows as usize).unwrap().lines(&RowSet::All).unwrap();
+        (text.iter().map(<[u8]>::to_vec).collect(), bytes)
+    }))
+});
 
-fn encode_as(version: Version, lines: &[Vec<u8>]) -> crate::Encoded {
+type Lines = Vec<Vec<u8>>;
+
+/// Encodes lines without other data. Those of a frozen block get its bytes.
+pub(crate) fn encode(lines: &[Vec<u8>]) -> crate::Encoded {
+    if let Some((_, bytes)) = FROZEN.iter().find(|(frozen, _)| frozen == lines) {
+        return crate::Encoded { bytes: bytes.to_vec(), escaped_rows: Vec::new() };
+    }
     let (text, ends) = join(lines);
     let starts = &[0][..usize::from(!lines.is_empty())];
     let timestamps = vec![0; lines.len()];
     let rows = Rows { text: &text, ends: &ends, timestamps: &timestamps, stream_starts: starts, ..Rows::default() };
-    Encoder::new(version).unwrap().encode(&rows).unwrap()
+    Encoder::new().unwrap().encode(&rows).unwrap()
 }
 
 /// Opens a block that `encode` returned.
@@ -182,7 +196,7 @@ proptest! {
         let at: Vec<u32> = rows.iter().map(|row| row.2 % distinct.len() as u32).filter(|_| has_metadata).collect();
         let ends = vec![0; rows.len()];
         let input = Rows { text: b"", ends: &ends, timestamps: &timestamps, stream_starts: &starts, metadata: distinct, metadata_at: &at };
-        let encoded = Encoder::new(Version::Fields).unwrap().encode(&input).unwrap();
+        let encoded = Encoder::new().unwrap().encode(&input).unwrap();
         let block = Block::open(&encoded.bytes, rows.len(), &starts).unwrap();
         for first in 0..rows.len() as u32 {
             let few = RowSet::Some(Vec::from_iter((first..rows.len() as u32).step_by(3).take(2)));
@@ -231,8 +245,6 @@ proptest! {
     ) {
         let encoded = encode(&lines);
         let block = open(&encoded.bytes, lines.len()).unwrap();
-        let filter = encode_as(Version::Shapes, &lines).filter;
-        let filter = Filter::open(&filter).unwrap();
         for (line, start, len, ignore_case, change, byte) in pieces {
             let mut needle = piece(&lines, line, start, len);
             alter(&mut needle, change, byte);
@@ -248,7 +260,6 @@ proptest! {
             let found = block.find(&wanted, RowSet::All).unwrap();
             let found = if found == RowSet::All { (0..lines.len() as u32).collect() } else { rows_of(found) };
             prop_assert_eq!(&found, &expected, "needle {:?}, {}", String::from_utf8_lossy(&needle), ignore_case);
-            prop_assert!(expected.is_empty() || filter.may_contain(&wanted), "filter misses {needle:?}");
         }
     }
 }
@@ -265,14 +276,18 @@ fn numbers_are_not_read_for_more_digits_than_they_have() {
     assert_eq!(find("1234"), Err(BlockError::Damaged));
 }
 
-/// A change of these hashes is a change of the format. Version 2 must stay as release d5ca4a2 writes it.
+/// A change of this hash is a change of the format.
 #[test]
-fn the_bytes_of_each_version_are_pinned() {
-    let hash = |version| {
-        let blocks = (0..24).flat_map(|seed| encode_as(version, &Source::new(seed).lines(400)).bytes);
-        XxHash3_64::oneshot(&Vec::from_iter(blocks))
-    };
-    assert_eq!([Version::Shapes, Version::Fields].map(hash), [6051142965242990358, 14994330569919579680]);
+fn the_bytes_of_blocks_are_pinned() {
+    let blocks = (0..24).flat_map(|seed| encode(&Source::new(seed).lines(400)).bytes);
+    assert_eq!(XxHash3_64::oneshot(&Vec::from_iter(blocks)), 14994330569919579680);
+}
+
+#[test]
+fn blocks_of_version_2_have_the_lines_that_were_encoded() {
+    let lines = Vec::from_iter(FROZEN.iter().flat_map(|(lines, _)| lines.clone()));
+    assert!(FROZEN.iter().all(|(_, bytes)| bytes[0] == 2));
+    assert_eq!((FROZEN.len(), XxHash3_64::oneshot(&lines.join(&b'\n'))), (40, 1332046307398133873));
 }
 
 /// Changes a byte of the directory or of a stored frame, and corrects the checksums.

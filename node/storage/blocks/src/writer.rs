@@ -5,7 +5,6 @@ use logmesh_base::varint::{put_bytes, put_i64, put_u64};
 use crate::bytes::{Span, Values, equal, groups, hash};
 use crate::column::bytes_of;
 use crate::error::BlockError;
-use crate::filter::{FilterBuilder, TOKEN_BYTES_MIN};
 use crate::frames::{Class, FrameWriter};
 use crate::index::IndexBuilder;
 use crate::parse::{Common, Parsed};
@@ -15,9 +14,8 @@ use crate::parse::{Common, Parsed};
 pub(crate) struct Writer {
     pub(crate) directory: Vec<u8>,
     pub(crate) frames: FrameWriter,
-    pub(crate) filter: FilterBuilder,
-    /// The index of all blocks so far. It replaces their filters from version 3 on.
-    pub(crate) index: Option<IndexBuilder>,
+    /// The index of all blocks so far.
+    pub(crate) index: IndexBuilder,
     /// Whether the caller adds the letters of the columns to the index itself, as tables do for most fields.
     pub(crate) skips_letters: bool,
     /// Columns that may still be added to the block.
@@ -41,8 +39,7 @@ impl Writer {
         if first.len() <= CONSTANT_BYTES_MAX && values.are_equal() {
             self.directory.push(CONSTANT);
             put_bytes(&mut self.directory, first);
-            self.add_grams(first);
-            self.filter.add_tokens(first);
+            self.add_letters([first]);
             return Ok(true);
         }
         // A few different numbers, such as status codes, are smaller and faster to read with a dictionary.
@@ -50,9 +47,6 @@ impl Writer {
             self.put_dictionary(values)?;
         } else if let Some(common) = self.parsed.parse(values) {
             self.put_formatted(first, common)?;
-            if values.longest() >= TOKEN_BYTES_MIN {
-                values.iter().for_each(|value| self.filter.add_tokens(value));
-            }
         } else if self.put_hexadecimal(values, HEXADECIMAL_DIGITS_MIN)? {
             return Ok(true);
         } else if self.dictionary.fill(values, 256) {
@@ -79,12 +73,9 @@ impl Writer {
         self.put_searchable(values)
     }
 
-    /// Writes strings, and adds them to the filter. The caller writes the tag, which is the type of the column.
+    /// Writes strings, and adds them to the index. The caller writes the tag, which is the type of the column.
     fn put_searchable(&mut self, values: Values<'_>) -> Result<(), BlockError> {
-        for value in values.iter() {
-            self.add_grams(value);
-            self.filter.add_tokens(value);
-        }
+        self.add_letters(values.iter());
         self.put_strings(values)
     }
 
@@ -117,8 +108,7 @@ impl Writer {
         put_bytes(&mut self.directory, &first[first.len() - common.suffix..]);
         self.directory.extend_from_slice(&[common.digits, common.decimals]);
         let (prefix, suffix) = (&first[..common.prefix], &first[first.len() - common.suffix..]);
-        self.filter.add_number_grams(prefix, suffix);
-        self.add_letters([prefix, suffix].into_iter());
+        self.add_letters([prefix, suffix]);
         put_numbers(&mut self.directory, &mut self.frames, &self.parsed.numbers)?;
         if common.varied {
             let decimals = &self.parsed.decimals_of;
@@ -132,9 +122,7 @@ impl Writer {
     pub(crate) fn put_hexadecimal(&mut self, values: Values<'_>, digits_min: usize) -> Result<bool, BlockError> {
         let Some(upper) = hexadecimal_case(values, digits_min) else { return Ok(false) };
         let digits = values.get(0).len();
-        self.filter.add_hexadecimal_grams();
         self.add_letters(values.iter());
-        values.iter().filter(|_| digits >= TOKEN_BYTES_MIN).for_each(|value| self.filter.add_token(value));
         self.directory.push(if upper { UPPER_HEXADECIMAL } else { LOWER_HEXADECIMAL });
         put_u64(&mut self.directory, digits as u64);
         self.frames.put(Class::Low, values.len() * digits.div_ceil(2), |out| {
@@ -148,15 +136,10 @@ impl Writer {
         Ok(true)
     }
 
-    /// Adds the grams of a constant text or a value to the filter or the index.
-    pub(crate) fn add_grams(&mut self, text: &[u8]) {
-        self.filter.add_grams(text);
-        self.add_letters(std::iter::once(text));
-    }
-
-    fn add_letters<'t>(&mut self, texts: impl Iterator<Item = &'t [u8]>) {
-        if let Some(index) = self.index.as_mut().filter(|_| !self.skips_letters) {
-            texts.for_each(|text| index.add_letters(text));
+    /// Adds the letters of constant texts or values to the index.
+    pub(crate) fn add_letters<'t>(&mut self, texts: impl IntoIterator<Item = &'t [u8]>) {
+        if !self.skips_letters {
+            texts.into_iter().for_each(|text| self.index.add_letters(text));
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! The peer has rebuilt all batches from the extent, and its header states their ids. If the ledger has the same ids, the
 //! hashes of the extent prove that it is what the peer has checked. Otherwise, every batch is rebuilt and hashed here,
-//! and the extent is rejected if one differs from the ledger.
+//! and the extent is rejected if one differs from the ledger. An extent of an old format is then
+//! [converted](crate::convert).
 
 use bytes::Bytes;
 use logmesh_base::batch::{Notes, id_of};
@@ -19,7 +20,7 @@ use crate::error::{ReadError, SealError, WriteError};
 use crate::extent::{Sealed, hash_of_ids};
 use crate::held::Held;
 use crate::notes;
-use crate::seal::{Change, Expected, entries_within};
+use crate::seal::{Change, Expected, Priority, entries_within};
 use crate::settings::EXTENT_RAW_BYTES_MAX;
 
 /// Stores the extent `id` from the `bytes` that a peer sent.
@@ -29,7 +30,7 @@ pub(crate) fn adopt(db: &Db, id: &ExtentId, bytes: &Bytes) -> Result<Vec<Stored>
     }
     {
         let _changing = db.changing.lock();
-        db.prepare_write(&id.segment).map_err(AdoptError::Write)?;
+        db.finish_drop(&id.segment).map_err(AdoptError::Write)?;
     }
     if let Some(entries) = covering(db, id)? {
         return Ok(stored(id, &entries));
@@ -54,6 +55,7 @@ pub(crate) fn adopt(db: &Db, id: &ExtentId, bytes: &Bytes) -> Result<Vec<Stored>
     if !differing.is_empty() {
         return Err(AdoptError::Differs(differing));
     }
+    let sealed = db.converted(sealed, &entries, Priority::Low).ok_or(AdoptError::Malformed)?;
     let change = Change { id: *id, entries, expected: Expected::Anything };
     change.write(db, &sealed)?;
     Ok(stored(id, &change.entries))
@@ -86,7 +88,7 @@ fn rebuild(sealed: Sealed, id: &ExtentId) -> Result<Vec<LedgerEntry>, AdoptError
 fn would_lose_times(db: &Db, id: &ExtentId, notes: &[Notes]) -> Result<bool, ReadError> {
     let untimed: SeqSet =
         (id.from..).zip(notes).filter(|(_, notes)| notes.accepted.is_none()).map(|(seq, _)| seq).collect();
-    if untimed.is_empty() || !db.format.allows_notes() {
+    if untimed.is_empty() {
         return Ok(false);
     }
     let (view, mut is_known) = (db.view(), false);

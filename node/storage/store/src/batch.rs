@@ -26,7 +26,7 @@ pub struct Append {
     pub tenant: String,
     /// The chunks, each from a [`ChunkWriter`](logmesh_base::record::ChunkWriter).
     pub chunks: Vec<Bytes>,
-    /// When the node accepted the records. Formats before 6 do not store this time.
+    /// When the node accepted the records.
     pub accepted: Option<Timestamp>,
 }
 
@@ -37,20 +37,18 @@ pub(crate) struct Packed {
     pub(crate) seq: u32,
     pub(crate) entry: LedgerEntry,
     pub(crate) body: Bytes,
-    /// Whether only format 6 can store the batch.
-    pub(crate) has_notes: bool,
     /// The earliest and the latest timestamp of its records.
     pub(crate) times: (i64, i64),
 }
 
 impl Packed {
-    /// Encodes, hashes and compresses new records. Keeps the time of their acceptance only if `allows_notes`.
-    pub(crate) fn from_append(append: &Append, allows_notes: bool) -> Result<Self, InvalidBatch> {
+    /// Encodes, hashes and compresses new records.
+    pub(crate) fn from_append(append: &Append) -> Result<Self, InvalidBatch> {
         let bytes: usize = append.chunks.iter().map(Bytes::len).sum();
         if bytes > BATCH_BYTES_MAX {
             return Err(InvalidBatch::TooLarge);
         }
-        let notes = Notes { accepted: append.accepted.filter(|_| allows_notes), erased: None };
+        let notes = Notes { accepted: append.accepted, erased: None };
         let canonical = encode_with(&notes, &append.segment, append.seq, &append.tenant, &append.chunks);
         Self::from_canonical(append.segment, append.seq, &canonical)
     }
@@ -63,7 +61,7 @@ impl Packed {
         let body = pack(canonical);
         let entry = entry_of(id_of(canonical).ok_or(InvalidBatch::WrongId)?, &body, canonical);
         let times = Batch::decode(canonical).ok().and_then(|batch| times_of(&batch).ok()).unwrap_or(ALL_TIMES);
-        Ok(Self { segment, seq, entry, body, has_notes: has_notes(canonical), times })
+        Ok(Self { segment, seq, entry, body, times })
     }
 
     /// Validates a batch from a peer. Its hash, segment and number must match, and it must be in canonical form,
@@ -72,7 +70,7 @@ impl Packed {
         let BatchFrame { segment, seq, id, ref body } = *frame;
         unpack(body, &id, |canonical| {
             let (entry, times) = (entry_of(id, body, canonical), times_of(&check_streams(&segment, seq, canonical)?)?);
-            Ok(Self { segment, seq, entry, body: body.clone(), has_notes: has_notes(canonical), times })
+            Ok(Self { segment, seq, entry, body: body.clone(), times })
         })?
     }
 }
@@ -163,10 +161,6 @@ pub(crate) fn check_streams<'a>(segment: &SegmentId, seq: u32, canonical: &'a [u
         }
     }
     Ok(batch)
-}
-
-fn has_notes(stored: &[u8]) -> bool {
-    Notes::split(stored).is_ok_and(|(notes, _)| !notes.is_empty())
 }
 
 fn entry_of(id: BatchId, body: &[u8], canonical: &[u8]) -> LedgerEntry {

@@ -45,8 +45,6 @@ pub(crate) struct Listed {
     pub(crate) directories: Vec<Directory>,
     /// The parts of the index that searches have needed, as far as the cache had space.
     pub(crate) index: KeptIndex,
-    /// The filters of the blocks, if a search has needed them and the cache had space.
-    pub(crate) filters: OnceLock<Bytes>,
     /// The value counts of the blocks, if a metric query has needed them and the cache had space.
     pub(crate) value_counts: OnceLock<Bytes>,
     /// The decompressed directory of each block, if it is large, a query has needed it and the cache had space.
@@ -96,7 +94,7 @@ pub(crate) struct Times {
 pub(crate) enum Kept {
     /// The ids of an index. They may take more space, because a search for an id reads little else.
     Ids,
-    /// The other sets of an index, filters and value counts.
+    /// The other sets of an index, and value counts.
     Other,
 }
 
@@ -303,18 +301,9 @@ impl Listed {
         // Decoding leaves space for at least four of each, and small extents have one.
         filed.header.tenants.shrink_to_fit();
         filed.header.blocks.shrink_to_fit();
-        let (index, filters, value_counts) = Default::default();
+        let (index, value_counts) = Default::default();
         let block_directories = filed.header.blocks.iter().map(|_| OnceLock::new()).collect();
-        Ok(Self {
-            filed,
-            directories,
-            index,
-            filters,
-            value_counts,
-            block_directories,
-            passes,
-            used: AtomicU32::new(seconds()),
-        })
+        Ok(Self { filed, directories, index, value_counts, block_directories, passes, used: AtomicU32::new(seconds()) })
     }
 
     /// Keeps the header in the cache for longer.
@@ -355,7 +344,6 @@ impl Listed {
             + self.filed.header.sections.size_bytes()
             + self.index.size_bytes()
             + self.block_directories_bytes()
-            + self.filters.get().map_or(0, Bytes::len)
             + self.value_counts.get().map_or(0, Bytes::len)
             + self.filed.header.blocks.iter().map(block_bytes).sum::<usize>()
     }

@@ -87,7 +87,7 @@ pub(crate) fn prepare(view: &View<'_>, segment: &SegmentId) -> Result<Option<(Ch
     let Some(group) = first_group(&weighed(view, segment)?) else { return Ok(None) };
     let id = ExtentId { to: group[group.len() - 1].id.to, ..group[0].id };
     let Source { batches, entries } = Source::read(view, &id, false)?;
-    let sealed = encode_checked(view.db.block_format(), &id, batches, &entries)?;
+    let sealed = encode_checked(view.db.block_bytes(), &id, batches, &entries)?;
     let fits = sealed.bytes() <= RESULT_BYTES_MAX;
     Ok(fits.then_some((Change { id, entries, expected: Expected::Extents(group) }, sealed)))
 }

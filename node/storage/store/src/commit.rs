@@ -123,19 +123,11 @@ pub(crate) struct Job {
 
 impl Job {
     /// Encodes the batches of `commit`. Rejects malformed batches individually.
-    pub(crate) fn prepare(
-        commit: &Commit,
-        settings: SettingChanges,
-        bytes: usize,
-        done: Done,
-        allows_notes: bool,
-    ) -> Self {
+    pub(crate) fn prepare(commit: &Commit, settings: SettingChanges, bytes: usize, done: Done) -> Self {
         let mut job = Self { batches: Vec::new(), refused: Vec::new(), settings, bytes, done };
         match commit {
             Commit::Append(appends) => {
-                appends
-                    .iter()
-                    .for_each(|append| job.take(append.segment, append.seq, Packed::from_append(append, allows_notes)));
+                appends.iter().for_each(|append| job.take(append.segment, append.seq, Packed::from_append(append)));
             }
             Commit::Frames(frames) => {
                 frames.iter().for_each(|frame| job.take(frame.segment, frame.seq, Packed::from_frame(frame)));

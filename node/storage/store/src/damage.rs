@@ -13,7 +13,8 @@ pub use self::search::{Form, search};
 use crate::error::{ReadError, SealError, WriteError};
 use crate::extent::pieces;
 use crate::held::Held;
-use crate::keys::{Family, batch_key, extent_key};
+use crate::keys::{CONVERTED, Family, batch_key, extent_key};
+use crate::object::ExtentCopy;
 use crate::seal::{Change, Expected};
 use crate::store::Store;
 
@@ -59,6 +60,15 @@ pub fn flip(store: &Store, target: Target, at: usize) -> Result<(), WriteError> 
     db.write_segment(&segment, batch)
 }
 
+/// Stores an extent without converting it, as if an older release had sealed it. The next start looks for such extents.
+pub fn plant(store: &Store, extent: &ExtentCopy) -> Result<(), SealError> {
+    let (db, mut batch) = (store.db(), WriteBatch::default());
+    batch.delete_cf(db.family(Family::Settings), CONVERTED);
+    db.write(batch)?;
+    let change = Change { id: extent.id, entries: extent.ledger.clone(), expected: Expected::Anything };
+    change.write(db, &extent.open().map_err(SealError::encoding)?).map(drop)
+}
+
 /// Copies the extents of a segment to an earlier window, which fills a store much faster than pushes. Only the headers of
 /// the copies are valid: their blocks still have the original times.
 pub fn copy_back(store: &Store, segment: &SegmentId, hours: u32) -> Result<(), SealError> {
@@ -71,7 +81,7 @@ pub fn copy_back(store: &Store, segment: &SegmentId, hours: u32) -> Result<(), S
             (header.first, header.last) = (header.first - nanos, header.last - nanos);
             for block in &mut header.blocks {
                 (block.first, block.last) = (block.first - nanos, block.last - nanos);
-                let spans = block.spans.iter_mut().flatten();
+                let spans = block.spans.iter_mut();
                 spans.for_each(|span| (span.first, span.last) = (span.first - nanos, span.last - nanos));
             }
         });

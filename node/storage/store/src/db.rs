@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::{ExtentId, SegmentId, Window};
 use parking_lot::{FairMutex, Mutex, RwLock};
 use rocksdb::statistics::Ticker;
@@ -24,17 +23,15 @@ use crate::directory::witness::Witness;
 use crate::directory::{CURRENT, DAMAGED, DATABASE, mark};
 use crate::disk::DiskGauge;
 use crate::error::{ReadError, WriteError, is_damage};
-use crate::extent::{BlockFormat, place_of};
+use crate::extent::place_of;
 use crate::footprints::Summaries;
 use crate::foreign::Foreign;
-use crate::format::Format;
 use crate::keys::{
     Contents, EXTENT_KEY_BYTES, Family, IndexPage, LedgerKey, Pack, Place, cover_key, extent_key, in_pack,
     index_bounds, index_key, summary_key,
 };
 use crate::known_extents::{Change, KnownExtents};
 use crate::known_indexes::{KnownIndexes, Moment};
-use crate::old;
 use crate::options::WRITE_BUFFERS;
 use crate::period::Period;
 use crate::readers::Readers;
@@ -47,7 +44,7 @@ use crate::tail_cache::TailCache;
 use crate::tail_times::TailTimes;
 use crate::unindexed::Unindexed;
 use crate::unsummarized::Unsummarized;
-use crate::upkeep::{Marks, Packing, Waste};
+use crate::upkeep::{Marks, Packing, Unconverted, Waste};
 
 /// The open database.
 pub(crate) struct Db {
@@ -71,6 +68,7 @@ pub(crate) struct Db {
     pub(crate) scattered: Mutex<Scattered>,
     /// One of these is locked while an extent is coalesced.
     pub(crate) coalescing: Vec<Mutex<()>>,
+    pub(crate) unconverted: Mutex<Unconverted>,
     /// Locked while window indexes are built.
     pub(crate) indexing: Mutex<()>,
     pub(crate) disk: DiskGauge,
@@ -92,7 +90,6 @@ pub(crate) struct Db {
     pub(crate) sealed_at_last_compaction: AtomicU64,
     /// Number of failed flushes and compactions at the last call of [`Db::check_background`].
     pub(crate) background_errors: AtomicU64,
-    pub(crate) format: Format,
     /// Held while a vital setting and its copy change, so that both end with the same value.
     pub(crate) copying: Mutex<()>,
     /// Shared from the write of an extent's file until its header refers to it.
@@ -108,23 +105,9 @@ impl Db {
         self.rocks.cf_handle(family.name()).expect("open() creates all families")
     }
 
-    /// Prepares a write of something that formats before `format` lack.
-    pub(crate) fn raise_format(&self, format: DiskFormat) -> Result<(), WriteError> {
-        self.format.raise(format).map_err(|error| WriteError::Format(error.kind()))
-    }
-
-    /// Returns the format of the blocks in new extents.
-    pub(crate) fn block_format(&self) -> BlockFormat {
-        match self.format.written() {
-            DiskFormat::Two => BlockFormat::Columns {
-                block_bytes: self.settings.block_bytes.min(old::BLOCK_BYTES_MAX),
-                compression: self.settings.compression,
-            },
-            format @ (DiskFormat::Five | DiskFormat::Six | DiskFormat::Seven) => {
-                let format = format.min(DiskFormat::OF_EXTENTS);
-                BlockFormat::Searchable { block_bytes: self.settings.block_bytes.min(BLOCK_BYTES_MAX), format }
-            }
-        }
+    /// Returns the size of the blocks in new extents.
+    pub(crate) fn block_bytes(&self) -> usize {
+        self.settings.block_bytes.min(BLOCK_BYTES_MAX)
     }
 
     /// Returns a snapshot.
@@ -358,8 +341,10 @@ impl Db {
             |family| self.rocks.property_int_value_cf(self.family(family), "rocksdb.cur-size-all-mem-tables");
         let counters = &self.counters;
         let uncoalesced_segments = self.scattered.lock().marks.len() as u64;
+        let unconverted_segments = self.unconverted.lock().segments.len() as u64;
         Stats {
             uncoalesced_segments,
+            unconverted_segments,
             batches: read(&counters.batches),
             raw_bytes: read(&counters.raw_bytes),
             tail_bytes: read(&counters.tail_bytes),

@@ -1,7 +1,6 @@
 //! Removal of whole segments. Batches that are stored between the request and the removal are kept.
 
-use logmesh_base::format::DiskFormat;
-use logmesh_base::segment::{Class, SegmentId};
+use logmesh_base::segment::SegmentId;
 use rocksdb::WriteBatch;
 
 use crate::db::{Db, View};
@@ -15,15 +14,6 @@ impl Db {
     /// Marks everything that the store has of `segment` for removal by [`Db::finish_drop`].
     pub(crate) fn begin_drop(&self, segment: &SegmentId) {
         self.dropping.lock().insert(*segment);
-    }
-
-    /// Prepares a write of batches to `segment`. The caller must hold [`Db::changing`].
-    pub(crate) fn prepare_write(&self, segment: &SegmentId) -> Result<(), WriteError> {
-        // Older releases would delete the segment after `mesh.retention`, so they must refuse to open the store.
-        if segment.class() != Class::DEFAULT {
-            self.raise_format(DiskFormat::Five)?;
-        }
-        self.finish_drop(segment)
     }
 
     /// Removes `segment` if [`Db::begin_drop`] marked it. Every write of batches calls this first, so that a later

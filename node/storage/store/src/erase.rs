@@ -6,7 +6,6 @@
 pub(crate) mod purge;
 
 use logmesh_base::batch::Covers;
-use logmesh_base::format::DiskFormat;
 use logmesh_base::id::DeletionId;
 use logmesh_base::record::RecordRef;
 use logmesh_base::segment::{ExtentId, SegmentId};
@@ -124,7 +123,6 @@ impl Pass<'_> {
         };
         let (changed, source) = if matches!(held, Held::Batch(..)) { work() } else { cores::at_low_priority(work) }?;
         let Some(packed) = changed else { return Ok(()) };
-        db.raise_format(DiskFormat::Six)?;
         self.erased.has_changed = true;
         if matches!(held, Held::Extent(..)) {
             return source.seal(db, id, Priority::Low).map(drop);

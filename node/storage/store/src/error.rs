@@ -50,9 +50,6 @@ pub enum WriteError {
     /// Existing data had to be read before the write, and this failed.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// The format file could not be written.
-    #[error("cannot change the format of the store: {0}")]
-    Format(std::io::ErrorKind),
     /// The value of a setting is larger than 16 MiB.
     #[error("the value is larger than {SETTING_BYTES_MAX} bytes")]
     TooLarge,
@@ -136,6 +133,14 @@ pub enum OpenError {
         found: u32,
         /// The newest format that this version knows.
         known: u32,
+    },
+    /// The store has an old format that only builds between releases have written.
+    #[error("{path} has store format {found}, which no release has written; run the build that wrote it, or choose another directory", path = path.display())]
+    Unreleased {
+        /// The directory.
+        path: PathBuf,
+        /// The format of the store.
+        found: u32,
     },
     /// The directory cannot be used.
     #[error("{path} cannot be used", path = path.display())]

@@ -4,7 +4,7 @@
 //! Format: the number of rows, and each row. The number 0 stands for more than [`ROWS_MAX`].
 
 use logmesh_base::varint::put_u64;
-use logmesh_blocks::{Block, RowSet, Version};
+use logmesh_blocks::RowSet;
 
 use crate::columns::{take_count, take_u32};
 use crate::header::BlockEntry;
@@ -22,11 +22,8 @@ pub(crate) fn add(entry: &mut BlockEntry, rows: &[u32]) {
 }
 
 /// Returns the rows that may have escaped letters.
-pub(crate) fn of(entry: &BlockEntry, block: &Block<'_>) -> RowSet {
-    let Some(mut input) = entry.sections.get(Tag::EscapedRows) else {
-        // Older formats have no sections.
-        return if block.version() == Version::Fields { RowSet::none() } else { RowSet::All };
-    };
+pub(crate) fn of(entry: &BlockEntry) -> RowSet {
+    let Some(mut input) = entry.sections.get(Tag::EscapedRows) else { return RowSet::none() };
     let rows = take_count(&mut input).and_then(|count| (0..count).map(|_| take_u32(&mut input)).collect());
     let rows: Vec<u32> = rows.unwrap_or_default();
     let fits = rows.last().is_some_and(|last| (*last as usize) < entry.row_count());

@@ -2,7 +2,6 @@
 
 use bytes::{BufMut, Bytes};
 use logmesh_base::batch::{Batch, id_of};
-use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::ExtentId;
 
@@ -13,13 +12,12 @@ use crate::cuts::{cuts, is_wide};
 use crate::error::{ReadError, SealError};
 use crate::header::{BlockEntry, Header, IndexSize, Outline, Part, TenantStreams};
 use crate::keys::{Home, Place};
+use crate::layout::Layout;
 use crate::notes;
-use crate::old;
 use crate::opened::Opened;
 use crate::row_order::RowOrder;
 use crate::searchable;
 use crate::sections::{Sections, Tag};
-use crate::settings::Compression;
 use crate::slices;
 use crate::sort_rows::{Row, SortedRows, TenantRows};
 use crate::spans::spans_of;
@@ -54,30 +52,20 @@ impl Sealed {
         id: ExtentId,
         batches: &[Batch<'_>],
         ledger: &[LedgerEntry],
-        format: BlockFormat,
+        block_bytes: usize,
     ) -> Result<Self, ColumnError> {
         let encoder = &mut Encoder::new()?;
         let sorted = SortedRows::from_batches(batches).map_err(|_| ColumnError::Index)?;
         let row_order = RowOrder::of(&sorted).encode(encoder)?;
-        let (mut searchable, mut end_part) = (searchable::encoder(format.disk())?, cores::turns_by_size());
-        let (mut blocks, mut entries, mut filters, mut counts) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        let is_wide = |rows| format.disk() >= DiskFormat::Six && is_wide(rows, format.block_bytes(), id.from == 0);
+        let (mut searchable, mut end_part) = (logmesh_blocks::Encoder::new()?, cores::turns_by_size());
+        let (mut blocks, mut entries, mut counts) = (Vec::new(), Vec::new(), Vec::new());
+        let is_wide = |rows| is_wide(rows, block_bytes, id.from == 0);
         for (tenant, rows) in (0u32..).zip(&sorted.tenants) {
-            for cut in cuts(rows, format.block_bytes(), is_wide(rows)) {
+            for cut in cuts(rows, block_bytes, is_wide(rows)) {
                 let sorted: Vec<Row<'_>> = rows.order[cut].iter().map(|at| rows.rows[*at as usize]).collect();
                 let mut entry = entry_of(tenant, &sorted);
-                let (block, filter) = match format {
-                    BlockFormat::Columns { compression, .. } => {
-                        (old::block::encode(sorted.iter(), compression, encoder)?, Vec::new())
-                    }
-                    BlockFormat::Searchable { .. } => {
-                        add_times(&mut entry, &sorted, format.disk());
-                        let encoded = searchable::encode(&sorted, &mut entry, &mut searchable)?;
-                        counts.push(searchable::value_counts(&encoded.bytes, &entry)?);
-                        (encoded.bytes, encoded.filter)
-                    }
-                };
-                filters.extend_from_slice(&filter);
+                let block = searchable::encode(&sorted, &mut entry, &mut searchable)?;
+                counts.push(searchable::value_counts(&block, &entry)?);
                 entries.push(BlockEntry { part: Part::of(&block), ..entry });
                 blocks.push(Bytes::from(block));
                 end_part(sorted.iter().map(|row| row.line.len() + row.metadata.len()).sum());
@@ -85,33 +73,31 @@ impl Sealed {
         }
         let mut sections = Sections::default();
         let tenants = Vec::from_iter(sorted.tenants.iter().map(streams_of));
-        if let Some(mut index) = searchable.into_index() {
-            if sorted.tenants.iter().any(is_wide) {
-                sections.insert(Tag::Slices, slices::encode(id, (&tenants, &entries), encoder, &mut index.bytes)?);
-            }
-            sections.insert(Tag::Index, IndexSize::encode(&index));
-            filters = index.bytes;
+        let mut index = searchable.into_index();
+        if sorted.tenants.iter().any(is_wide) {
+            sections.insert(Tag::Slices, slices::encode(id, (&tenants, &entries), encoder, &mut index.bytes)?);
         }
-        if entries.iter().map(BlockEntry::row_count).sum::<usize>() >= format.block_bytes() / COUNTED_DIVISOR {
+        sections.insert(Tag::Index, IndexSize::encode(&index));
+        let mut filters = index.bytes;
+        if entries.iter().map(BlockEntry::row_count).sum::<usize>() >= block_bytes / COUNTED_DIVISOR {
             filters.extend(ValueCounts::encode(&counts, encoder)?);
         }
-        let filters = matches!(format, BlockFormat::Searchable { .. }).then_some(Bytes::from(filters));
         sections.insert(Tag::Notes, notes::encode(batches));
         let header = Header {
             id,
-            format: format.disk(),
+            layout: Layout::Present,
             first: entries.iter().map(|entry| entry.first).min().unwrap_or(i64::MAX),
             last: entries.iter().map(|entry| entry.last).max().unwrap_or(i64::MIN),
             row_order: Part::of(&row_order),
-            filters: filters.as_ref().map(|filters| Part::of(filters)),
-            batch_ids: filters.is_some().then(|| hash_of_ids(ledger)),
+            filters: Some(Part::of(&filters)),
+            batch_ids: Some(hash_of_ids(ledger)),
             sizes: ledger.iter().map(|entry| entry.size_bytes).collect(),
             tenants,
             blocks: entries,
             sections,
         };
         let stored_header = header.encode(encoder)?.into();
-        Ok(Self { header, stored_header, row_order: row_order.into(), blocks, filters })
+        Ok(Self { header, stored_header, row_order: row_order.into(), blocks, filters: Some(filters.into()) })
     }
 
     /// Returns the extent with a changed header.
@@ -177,6 +163,16 @@ impl Sealed {
     /// Returns the size in the format that peers exchange, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         travel_bytes(self.stored_header.len(), &self.header)
+    }
+
+    /// Returns all batches with their notes, or `None` if one does not match its entry in `ledger`.
+    pub(crate) fn batches(&self, ledger: &[LedgerEntry]) -> Option<Vec<Vec<u8>>> {
+        let mut batches = Vec::with_capacity(ledger.len());
+        let rebuilt = self.clone().open().ok()?.rebuild(&|_| true, &mut |seq, batch| {
+            let id = ledger[(seq - self.header.id.from) as usize].id;
+            batches.extend(batch.filter(|batch| id_of(batch) == Some(id)));
+        });
+        (rebuilt.is_ok() && batches.len() == ledger.len()).then_some(batches)
     }
 
     /// Decodes the row order.
@@ -262,46 +258,21 @@ pub(crate) fn outline_of(value: &[u8]) -> Result<Outline, ColumnError> {
     Outline::read(value.get(HEADER_AT..).ok_or(ColumnError::Length)?)
 }
 
-/// The format of new blocks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BlockFormat {
-    /// The format of [`old::block`], which all releases read.
-    Columns { block_bytes: usize, compression: Compression },
-    /// The format of `logmesh-blocks`, as a store of this format writes it.
-    Searchable { block_bytes: usize, format: DiskFormat },
-}
-
-impl BlockFormat {
-    /// Returns the format of the store that writes such blocks.
-    fn disk(self) -> DiskFormat {
-        match self {
-            Self::Columns { .. } => DiskFormat::Two,
-            Self::Searchable { format, .. } => format,
-        }
-    }
-
-    fn block_bytes(self) -> usize {
-        match self {
-            Self::Columns { block_bytes, .. } | Self::Searchable { block_bytes, .. } => block_bytes,
-        }
-    }
-}
-
 /// Encodes batches as the extent `id`, and checks that it reproduces each of them.
 pub(crate) fn encode_checked(
-    format: BlockFormat,
+    block_bytes: usize,
     id: &ExtentId,
     batches: Vec<Vec<u8>>,
     entries: &[LedgerEntry],
 ) -> Result<Sealed, SealError> {
-    let sealed = encode(format, id, &batches, entries)?;
+    let sealed = encode(block_bytes, id, &batches, entries)?;
     // Free the memory of the batches, because the check decompresses all of them again.
     drop(batches);
     check(&sealed, entries).map(|()| sealed)
 }
 
 fn encode(
-    format: BlockFormat,
+    block_bytes: usize,
     id: &ExtentId,
     batches: &[Vec<u8>],
     entries: &[LedgerEntry],
@@ -310,7 +281,7 @@ fn encode(
     for (canonical, seq) in batches.iter().zip(id.from..) {
         decoded.push(check_streams(&id.segment, seq, canonical).map_err(|_| SealError::Unsealable(seq))?);
     }
-    Sealed::encode(*id, &decoded, entries, format).map_err(SealError::encoding)
+    Sealed::encode(*id, &decoded, entries, block_bytes).map_err(SealError::encoding)
 }
 
 /// Checks that every batch can be rebuilt from the sealed bytes.
@@ -333,10 +304,10 @@ pub(crate) fn pieces<'a>(
     bytes: &'a [u8],
     header: &Header,
 ) -> impl Iterator<Item = (usize, &'a [u8])> + use<'a> {
-    let layout = header.layout();
+    let layout = header.layout;
     // An empty part has one empty piece.
     let empty = bytes.is_empty().then_some(&[][..]);
-    (part * layout.pieces_max..).zip(empty.into_iter().chain(bytes.chunks(layout.piece_bytes)))
+    (part * layout.pieces_max()..).zip(empty.into_iter().chain(bytes.chunks(layout.piece_bytes())))
 }
 
 /// Returns a decoder for columns.
@@ -363,16 +334,11 @@ fn entry_of(tenant: u32, rows: &[Row<'_>]) -> BlockEntry {
         entry.stream_rows.resize(place + 1, 0);
         entry.stream_rows[place] += 1;
     }
-    entry
-}
-
-/// Adds the spans and the repeated rows of a block to its entry.
-fn add_times(entry: &mut BlockEntry, rows: &[Row<'_>], format: DiskFormat) {
-    let (spans, repeated) = spans_of(rows);
-    (entry.spans, entry.repeated) = (Some(spans), repeated);
-    if format >= DiskFormat::Six && !entry.repeated.is_empty() {
+    (entry.spans, entry.repeated) = spans_of(rows);
+    if !entry.repeated.is_empty() {
         (entry.repeated, entry.has_identical_repeats) = twins::repeats(rows);
     }
+    entry
 }
 
 fn streams_of(rows: &TenantRows<'_>) -> TenantStreams {

@@ -94,8 +94,8 @@ impl Gather<'_> {
         if batches.is_empty() {
             return;
         }
-        let format = self.view.db.block_format();
-        match cores::on_core(|| ExtentCopy::encode(format, id, batches, ledger)) {
+        let block_bytes = self.view.db.block_bytes();
+        match cores::on_core(|| ExtentCopy::encode(block_bytes, id, batches, ledger)) {
             Ok(extent) => self.push(extent),
             Err(_) => self.out.damaged = self.out.damaged.union(&id.seqs()),
         }

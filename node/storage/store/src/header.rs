@@ -3,17 +3,18 @@
 //! A scan reads the header first, and then only the blocks that it needs. Format: version, digest, first and last
 //! timestamp, then everything else in one column compressed with zstd. The digest is the hash of everything after it.
 //! Because this includes the other hashes, the digest is enough to verify the whole extent.
+//!
+//! Headers of an old [`Layout`] are decoded to the same type. What they lack gets the value that promises least.
 
 use std::ops::Range;
 
 use bytes::Bytes;
-use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64, take_str};
 use logmesh_blocks::EncodedIndex;
 
 use crate::columns::{Column, ColumnError, Decoder, Encoder, take_count, take_u32};
-use crate::layout::{Layout, PART_BYTES_MAX, WITHOUT_FILTERS, WITHOUT_SECTIONS, WITHOUT_SPANS, WITHOUT_TALLIES};
+use crate::layout::{Layout, PART_BYTES_MAX};
 use crate::sections::{Sections, Tag};
 use crate::spans::Span;
 use crate::tally::Tally;
@@ -22,17 +23,16 @@ use crate::tally::Tally;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) id: ExtentId,
-    /// The oldest format of a store that can contain the extent.
-    pub(crate) format: DiskFormat,
+    pub(crate) layout: Layout,
     /// The time of the earliest record. Later than `last` if there are no records.
     pub(crate) first: i64,
     /// The time of the latest record.
     pub(crate) last: i64,
     pub(crate) row_order: Part,
-    /// The filters of all blocks, then their [`crate::value_counts`]. `None` if the blocks have an [old](crate::old) format.
+    /// The index of all blocks, then their [`crate::value_counts`]. `None` in format 2.
     pub(crate) filters: Option<Part>,
     /// The hash of the ids of all batches. The node that sealed the extent has rebuilt batches with these ids from it.
-    /// `None` in headers before version 4.
+    /// `None` in format 2.
     pub(crate) batch_ids: Option<[u8; 32]>,
     /// The size of each batch when compressed with LZ4, as recorded by the node that sealed the extent.
     pub(crate) sizes: Vec<u32>,
@@ -69,12 +69,10 @@ pub(crate) struct BlockEntry {
     pub(crate) first_stream: u32,
     /// The number of rows of each stream in this block, beginning with `first_stream`.
     pub(crate) stream_rows: Vec<u32>,
-    /// The size of the block's filter. 0 if the extent has no filters.
-    pub(crate) filter_bytes: u32,
-    /// The times of each stream in this block. `None` if they were not recorded.
-    pub(crate) spans: Option<Vec<Span>>,
-    /// The rows that may be the same entry as an earlier row of the block, if `spans` is known. They have its stream, time and
-    /// line. Since format 6, their metadata is similar, too (see [`crate::twins`]).
+    /// The times of each stream in this block.
+    pub(crate) spans: Vec<Span>,
+    /// The rows that may be the same entry as an earlier row of the block. They have its stream, time and line (see
+    /// [`crate::twins`]). Unknown unless [`Header::is_searchable`].
     pub(crate) repeated: Vec<u32>,
     /// Whether each repeated row is known to have the same metadata as the row that it repeats.
     pub(crate) has_identical_repeats: bool,
@@ -134,16 +132,15 @@ impl BlockEntry {
         self.stream_ranges().map(|rows| rows.start as u32).collect()
     }
 
-    /// Returns the times of a stream. If they were not recorded, returns those of the block.
+    /// Returns the times of a stream.
     pub(crate) fn span(&self, stream: usize) -> Span {
-        self.spans.as_ref().map_or(Span::unknown(self.first, self.last), |spans| spans[stream])
+        self.spans[stream]
     }
 
-    fn put(&self, out: &mut Vec<u8>, layout: Layout) {
+    fn put(&self, out: &mut Vec<u8>) {
         self.part.put(out);
-        if layout.has_filters {
-            put_u64(out, u64::from(self.filter_bytes));
-        }
+        // In format 5, this was the size of the block's filter.
+        put_u64(out, 0);
         put_u64(out, u64::from(self.lines_bytes));
         put_u64(out, u64::from(self.tenant));
         put_i64(out, self.first);
@@ -151,23 +148,19 @@ impl BlockEntry {
         put_u64(out, u64::from(self.first_stream));
         put_u64(out, self.stream_rows.len() as u64);
         self.stream_rows.iter().for_each(|rows| put_u64(out, u64::from(*rows)));
-        if let Some(spans) = &self.spans {
-            spans.iter().for_each(|span| span.put(out, self.first));
-            put_u64(out, self.repeated.len() as u64);
-            self.repeated.iter().for_each(|row| put_u64(out, u64::from(*row)));
-        }
-        if layout.has_tallies {
-            Tally::put(self.tally.as_ref(), out);
-        }
-        if layout.format >= DiskFormat::Six {
-            put_u64(out, u64::from(self.has_identical_repeats));
-            self.sections.put(out);
-        }
+        self.spans.iter().for_each(|span| span.put(out, self.first));
+        put_u64(out, self.repeated.len() as u64);
+        self.repeated.iter().for_each(|row| put_u64(out, u64::from(*row)));
+        Tally::put(self.tally.as_ref(), out);
+        put_u64(out, u64::from(self.has_identical_repeats));
+        self.sections.put(out);
     }
 
     fn take(input: &mut &[u8], layout: Layout) -> Result<Self, ColumnError> {
         let part = Part::take(input)?;
-        let filter_bytes = if layout.has_filters { take_u32(input)? } else { 0 };
+        if layout != Layout::Two {
+            take_u32(input)?;
+        }
         let (lines_bytes, tenant) = (take_u32(input)?, take_u32(input)?);
         let first = take_i64(input)?;
         let last = first.wrapping_add(take_i64(input)?);
@@ -183,40 +176,29 @@ impl BlockEntry {
                 .ok_or(ColumnError::TooLarge)?;
             stream_rows.push(more);
         }
-        let (mut spans, mut repeated) = (None, Vec::new());
-        if layout.has_spans {
-            spans = Some((0..count).map(|_| Span::take(input, first)).collect::<Result<_, _>>()?);
-            repeated = (0..take_count(input)?).map(|_| take_u32(input)).collect::<Result<_, _>>()?;
+        let mut entry = Self { part, lines_bytes, tenant, first, last, first_stream, stream_rows, ..Self::default() };
+        if layout == Layout::Two {
+            entry.spans = vec![Span::unknown(first, last); count];
+        } else {
+            entry.spans = (0..count).map(|_| Span::take(input, first)).collect::<Result<_, _>>()?;
+            entry.repeated = (0..take_count(input)?).map(|_| take_u32(input)).collect::<Result<_, _>>()?;
+            entry.tally = Tally::take(input, count)?;
         }
-        if rows == 0 || !repeated.is_sorted() || repeated.last().is_some_and(|last| *last >= rows) {
-            return Err(ColumnError::Index);
+        if layout.is_old() {
+            // Any row may have escaped letters.
+            entry.sections.insert(Tag::EscapedRows, vec![0]);
+        } else {
+            (entry.has_identical_repeats, entry.sections) = (take_u32(input)? == 1, Sections::take(input)?);
         }
-        let tally = if layout.has_tallies { Tally::take(input, count)? } else { None };
-        let (has_identical_repeats, sections) = match layout.format >= DiskFormat::Six {
-            true => (take_u32(input)? == 1, Sections::take(input)?),
-            false => (false, Sections::default()),
-        };
-        Ok(Self {
-            part,
-            lines_bytes,
-            tenant,
-            first,
-            last,
-            first_stream,
-            stream_rows,
-            filter_bytes,
-            spans,
-            repeated,
-            has_identical_repeats,
-            tally,
-            sections,
-        })
+        let fits = rows > 0 && entry.repeated.is_sorted() && entry.repeated.last().is_none_or(|last| *last < rows);
+        if fits { Ok(entry) } else { Err(ColumnError::Index) }
     }
 }
 
 impl Header {
     /// Returns the stored form.
     pub(crate) fn encode(&self, encoder: &mut Encoder) -> Result<Vec<u8>, ColumnError> {
+        assert_eq!(self.layout, Layout::Present, "old headers are only copied");
         let mut raw = self.id.segment.to_bytes().to_vec();
         put_u64(&mut raw, u64::from(self.id.from));
         put_u64(&mut raw, u64::from(self.id.to));
@@ -231,12 +213,9 @@ impl Header {
             tenant.streams.iter().for_each(|labels| put_bytes(&mut raw, labels));
         }
         put_u64(&mut raw, self.blocks.len() as u64);
-        let layout = self.layout();
-        self.blocks.iter().for_each(|block| block.put(&mut raw, layout));
-        if layout.format >= DiskFormat::Six {
-            self.sections.put(&mut raw);
-        }
-        let mut out = vec![layout.version];
+        self.blocks.iter().for_each(|block| block.put(&mut raw));
+        self.sections.put(&mut raw);
+        let mut out = vec![self.layout as u8];
         out.extend_from_slice(&[0; 32]);
         out.extend_from_slice(&self.first.to_be_bytes());
         out.extend_from_slice(&self.last.to_be_bytes());
@@ -256,8 +235,10 @@ impl Header {
         let id = ExtentId { segment, from: take_u32(input)?, to: take_u32(input)? };
         let row_order = Part::take(input)?;
         let layout = Layout::of(stored)?;
-        let filters = if layout.has_filters { Some(Part::take(input)?) } else { None };
-        let batch_ids = if layout.has_tallies { Some(*take_array(input)?) } else { None };
+        let (filters, batch_ids) = match layout {
+            Layout::Two => (None, None),
+            Layout::Five | Layout::Present => (Some(Part::take(input)?), Some(*take_array(input)?)),
+        };
         let batch_count = id.to.checked_sub(id.from).ok_or(ColumnError::Index)? as usize;
         if batch_count == 0 || batch_count > input.len() {
             return Err(ColumnError::Length);
@@ -265,42 +246,24 @@ impl Header {
         let sizes = (0..batch_count).map(|_| take_u32(input)).collect::<Result<_, _>>()?;
         let tenants = (0..take_count(input)?).map(|_| take_tenant(&raw, input)).collect::<Result<_, _>>()?;
         let blocks = (0..take_count(input)?).map(|_| BlockEntry::take(input, layout)).collect::<Result<_, _>>()?;
-        let format = layout.format;
-        let sections = if format >= DiskFormat::Six { Sections::take(input)? } else { Sections::default() };
+        let sections = if layout.is_old() { Sections::default() } else { Sections::take(input)? };
         if !input.is_empty() || !column.is_empty() {
             return Err(ColumnError::Length);
         }
         let Outline { first, last, .. } = outline;
-        let header = Self { id, format, first, last, row_order, filters, batch_ids, sizes, tenants, blocks, sections };
+        let header = Self { id, layout, first, last, row_order, filters, batch_ids, sizes, tenants, blocks, sections };
         header.check()?;
         Ok(header)
     }
 
-    /// Returns the layout in which this header is stored.
-    pub(crate) fn layout(&self) -> Layout {
-        match (self.filters, self.batch_ids) {
-            _ if self.format == DiskFormat::OF_EXTENTS => Layout::CURRENT,
-            (Some(_), Some(_)) => WITHOUT_SECTIONS,
-            (Some(_), None) if self.blocks.iter().all(|block| block.spans.is_some()) => WITHOUT_TALLIES,
-            (Some(_), None) => WITHOUT_SPANS,
-            (None, _) => WITHOUT_FILTERS,
-        }
-    }
-
-    /// Whether the blocks have the format of `logmesh-blocks`.
+    /// Whether the blocks have the format of `logmesh-blocks`. Otherwise, only their batches can be read.
     pub(crate) fn is_searchable(&self) -> bool {
-        self.filters.is_some()
+        self.layout != Layout::Two
     }
 
     /// Whether this is a [partial](crate::partial) header.
     pub(crate) fn is_partial(&self) -> bool {
         self.row_order.stored_bytes == 0
-    }
-
-    /// Returns the size of the index, or of all filters. The value counts begin at this offset of their part.
-    pub(crate) fn filter_bytes(&self) -> usize {
-        let of_blocks = || self.blocks.iter().map(|block| block.filter_bytes as usize).sum();
-        IndexSize::of(self).map_or_else(of_blocks, |index| index.bytes)
     }
 
     /// Returns all parts in the order of their indexes: the row order, the blocks and the filters.
@@ -352,7 +315,7 @@ impl Header {
     }
 }
 
-/// The size of an index.
+/// The size of an index. The value counts follow it in their part.
 #[derive(Clone, Copy)]
 pub(crate) struct IndexSize {
     pub(crate) head_bytes: usize,
@@ -369,7 +332,7 @@ impl IndexSize {
 
     /// Returns the size of the index of an extent, or `None` if it has none.
     pub(crate) fn of(header: &Header) -> Option<Self> {
-        let input = &mut header.sections.get(Tag::Index).filter(|_| header.is_searchable())?;
+        let input = &mut header.sections.get(Tag::Index)?;
         Some(Self { head_bytes: take_u32(input).ok()? as usize, bytes: take_u32(input).ok()? as usize })
     }
 }

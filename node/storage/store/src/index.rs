@@ -99,7 +99,7 @@ impl<'a> DetachedIndex<'a> {
     /// Returns `None` if the extent has no readable index.
     pub(crate) fn encode(view: &View<'_>, filed: &Filed) -> Option<Vec<u8>> {
         let (header, mut out) = (&filed.header, Vec::new());
-        let size = IndexSize::of(header).filter(|_| header.layout().version == Layout::CURRENT.version)?;
+        let size = IndexSize::of(header)?;
         put_bytes(&mut out, &place_bytes(&filed.place));
         put_u64(&mut out, u64::from(header.filters?.stored_bytes));
         put_u64(&mut out, header.blocks.len() as u64);
@@ -118,7 +118,7 @@ impl<'a> DetachedIndex<'a> {
         let place = place_of(id, take_bytes(input).ok()?)?;
         let (len, count) = (take_u32(input).ok()? as usize, take_count(input).ok()?);
         let blocks = (0..count).filter(|_| take_bytes(input).is_ok_and(|name| name == tenant.as_bytes())).collect();
-        let part = StoredPart::at(view, place, Layout::CURRENT, (count + 1, len));
+        let part = StoredPart::at(view, place, Layout::Present, (count + 1, len));
         Some(Self { head: Index::open(input, count).ok()?, blocks, part, stripes: None, has_label })
     }
 }

@@ -125,7 +125,7 @@ struct Growing {
 }
 
 impl Builder<'_> {
-    /// Adds segments until one exceeds the limits. Returns the number of those before it.
+    /// Adds segments until one exceeds the limits, or must be converted first. Returns the number of those before it.
     fn add_all(&mut self, segments: &[RecoveredSegment]) -> Option<usize> {
         let (mut bytes, mut rows) = (0, 0);
         for (at, found) in segments.iter().enumerate() {
@@ -135,7 +135,8 @@ impl Builder<'_> {
                 let (blocks, window) = (&filed.header.blocks, found.segment.window);
                 let own = window.start().as_nanos()..window.end().as_nanos();
                 // The first and the last window also have the records beyond them.
-                if !blocks.iter().all(|block| own.contains(&block.first) && own.contains(&block.last)) {
+                let is_within = blocks.iter().all(|block| own.contains(&block.first) && own.contains(&block.last));
+                if !is_within || !filed.header.is_searchable() {
                     return Some(at);
                 }
                 let own_rows: u64 = blocks.iter().map(|block| block.row_count() as u64).sum();
@@ -204,7 +205,7 @@ impl Builder<'_> {
 /// Returns the tally of a block if it is exact, and the size of the lines in each cell.
 fn tally_of(view: &View<'_>, filed: &Filed, at: usize) -> Option<(Tally, Vec<u32>)> {
     let entry = &filed.header.blocks[at];
-    entry.spans.as_ref().filter(|_| entry.repeated.is_empty() || entry.has_identical_repeats)?;
+    (entry.repeated.is_empty() || entry.has_identical_repeats).then_some(())?;
     let stored = entry.tally.clone().zip(entry.sections.get(Tag::TallySizes).map(<[u8]>::to_vec));
     let (tally, sizes) = stored.or_else(|| count_rows(view, filed, at))?;
     let input = &mut &sizes[..];

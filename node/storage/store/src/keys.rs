@@ -318,6 +318,8 @@ impl LedgerKey {
 /// The keys of all summaries. The first key exists if every segment has one.
 pub(crate) const SUMMARIES: std::ops::Range<&[u8]> = b"summary/".as_slice()..b"summary0".as_slice();
 pub(crate) const SCATTERED: std::ops::Range<&[u8]> = b"scattered/".as_slice()..b"scattered0".as_slice();
+/// Exists once all segments were examined for old extents, and all of these are [converted](crate::convert).
+pub(crate) const CONVERTED: &[u8] = b"extents/converted";
 pub(crate) const COVERS: std::ops::Range<&[u8]> = b"cover/".as_slice()..b"cover0".as_slice();
 /// Added to the kind of a page in the index of a day.
 const DAY_KINDS: u8 = 0x80;

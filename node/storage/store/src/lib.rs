@@ -12,6 +12,7 @@ mod coalesce;
 mod columns;
 mod commit;
 mod contents;
+mod convert;
 pub mod cores;
 mod cuts;
 #[cfg(any(test, feature = "damage"))]
@@ -125,7 +126,7 @@ pub use scan::{
     StreamRequest, Suspects, TextRequest, Unread,
 };
 pub use seal::Priority;
-pub use settings::{Compression, FreeSpace, Settings};
+pub use settings::{FreeSpace, Settings};
 pub use stats::{FsyncObserver, Stats};
 pub use store::Store;
 pub use summaries::RecoveredSegment;

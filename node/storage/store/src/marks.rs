@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use logmesh_base::format::DiskFormat;
 use logmesh_base::id::DeletionId;
 use logmesh_base::segment::{SegmentId, Window};
 use logmesh_base::seq_set::SeqSet;
@@ -60,8 +59,7 @@ impl Db {
         let Some((_, changed)) = checking.filter(|(id, _)| id == segment && !clean.seqs.is_empty()) else {
             return Ok(());
         };
-        // An older release would change extents and leave the mark.
-        if !changed.is_empty() || clean.seqs != *sealed || self.format.written() < DiskFormat::Six {
+        if !changed.is_empty() || clean.seqs != *sealed {
             self.note_partly(segment, Checked { key: clean.key, seqs: clean.seqs.difference(&changed) });
             return Ok(());
         }

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::{SegmentId, Window};
 use rocksdb::WriteBatch;
 
@@ -24,7 +23,6 @@ impl Db {
         if !self.disk.may_use_reserve(files.iter().map(|(_, bytes)| bytes).sum()) {
             return Err(WriteError::DiskFull);
         }
-        self.raise_format(DiskFormat::Five)?;
         let pack = Pack { window, number: self.next_generation() };
         let copied = self.copy(files, pack)?;
         let moved = self.redirect(&copied, pack);

@@ -1,9 +1,7 @@
-//! Keeps the notes of batches ([`Notes`]) in the header of their extent, and removes them for releases that cannot read
-//! them.
+//! Keeps the notes of batches ([`Notes`]) in the header of their extent.
 
-use logmesh_base::batch::{Batch, BatchFrame, Notes};
+use logmesh_base::batch::{Batch, Notes};
 
-use crate::batch::{pack, unpack_unknown};
 use crate::columns::ColumnError;
 use crate::header::Header;
 use crate::sections::Tag;
@@ -30,15 +28,4 @@ pub(crate) fn decode(header: &Header) -> Result<Vec<Notes>, ColumnError> {
 /// Returns whether a batch of an extent may have lost records.
 pub(crate) fn has_erased(header: &Header) -> bool {
     decode(header).ok().is_none_or(|notes| notes.iter().any(|notes| notes.erased.is_some()))
-}
-
-/// Returns a verified frame as releases before format 6 read it. Returns `None` for an erased batch, which they would
-/// take for a damaged one.
-pub(crate) fn without_notes(frame: BatchFrame) -> Option<BatchFrame> {
-    let stored = unpack_unknown(&frame.body).ok()?;
-    let (notes, canonical) = Notes::split(&stored).ok()?;
-    if notes.is_empty() {
-        return Some(frame);
-    }
-    notes.erased.is_none().then(|| BatchFrame { body: pack(canonical), ..frame })
 }

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::atomic::AtomicU64;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use logmesh_base::format::DiskFormat;
 use parking_lot::{FairMutex, Mutex};
 use rocksdb::{Cache, DB, Options};
 
@@ -15,7 +14,7 @@ use crate::directory::witness::Witness;
 use crate::directory::{CURRENT, DAMAGED, DATABASE, LOCK, LOSS, mark, remove_mark, staging};
 use crate::disk::DiskGauge;
 use crate::error::{OpenError, is_damage};
-use crate::format::{self, Format};
+use crate::format;
 use crate::keys::Family;
 use crate::known_indexes::KnownIndexes;
 use crate::options::{database_options, families, family_options};
@@ -36,7 +35,7 @@ pub(crate) fn open(path: &Path, settings: Settings) -> Result<(Db, File, Recover
     let failed = |source| OpenError::Directory { path: path.to_owned(), source };
     std::fs::create_dir_all(path).map_err(failed)?;
     let lock = lock(path)?;
-    let format = format::check(path)?;
+    let is_older = format::check(path)?;
     salvage::finish(path).map_err(failed)?;
     // After a salvage, the database is a new one, and the copies may not be restored yet.
     if !path.join(LOSS).exists() {
@@ -45,7 +44,7 @@ pub(crate) fn open(path: &Path, settings: Settings) -> Result<(Db, File, Recover
     check_logs(path).map_err(failed)?;
     let cache = Cache::new_lru_cache(settings.block_cache_bytes);
     if !is_damaged(path) {
-        match open_database(path, &settings, &cache, format) {
+        match open_database(path, &settings, &cache, is_older) {
             Err(error) if is_damaged(path) => tracing::error!(%error, "the database is damaged"),
             opened => return opened.map(|(db, recovered)| (db, lock, recovered)),
         }
@@ -55,7 +54,7 @@ pub(crate) fn open(path: &Path, settings: Settings) -> Result<(Db, File, Recover
     mark(path, LOSS).map_err(failed)?;
     Salvage { path, settings: &settings, cache: &cache }.run()?;
     remove_mark(path, DAMAGED).map_err(failed)?;
-    let (db, recovered) = open_database(path, &settings, &cache, format)?;
+    let (db, recovered) = open_database(path, &settings, &cache, is_older)?;
     Ok((db, lock, recovered))
 }
 
@@ -79,7 +78,7 @@ fn open_database(
     path: &Path,
     settings: &Settings,
     cache: &Cache,
-    format: DiskFormat,
+    is_older: bool,
 ) -> Result<(Db, Recovered), OpenError> {
     let failed = |source| OpenError::Directory { path: path.to_owned(), source };
     let (options, witness) = (database_options(settings), Witness::read(path).map_err(failed)?);
@@ -109,6 +108,7 @@ fn open_database(
         unindexed: Mutex::default(),
         scattered: Mutex::default(),
         coalescing: (0..settings.coalesced_at_once).map(|_| Mutex::new(())).collect(),
+        unconverted: Mutex::default(),
         indexing: Mutex::new(()),
         counters: Counters::default(),
         changing: FairMutex::new(()),
@@ -119,7 +119,6 @@ fn open_database(
         bytes_at_last_shrink: AtomicU64::new(0),
         sealed_at_last_compaction: AtomicU64::new(0),
         background_errors: AtomicU64::new(0),
-        format: Format::new(path, format),
         copying: Mutex::new(()),
         filing: Default::default(),
         marks: Mutex::default(),
@@ -128,10 +127,14 @@ fn open_database(
     let unread = |source| OpenError::Ledger { path: path.to_owned(), source };
     check_files(&db).map_err(unread)?;
     let has_lost_data = path.join(LOSS).exists();
-    if has_lost_data || format < DiskFormat::Seven {
+    if has_lost_data || is_older {
         let had_summaries = has_lost_data || db.view().has_summaries().map_err(unread)?;
         let forgotten = if had_summaries { db.forget_indexes().and_then(|()| db.forget_summaries()) } else { Ok(()) };
         forgotten.map_err(|source| OpenError::Salvage { path: path.to_owned(), source })?;
+    }
+    // Only now, because a crash must not leave outdated summaries in a store of the present format.
+    if is_older {
+        format::raise(path).map_err(failed)?;
     }
     if has_lost_data {
         let repaired = vital::restore(&db).and_then(|()| db.forget_marks()).and_then(|()| rebuild_ledger(&db));

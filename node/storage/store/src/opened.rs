@@ -83,7 +83,7 @@ pub(crate) fn pass_count(header: &Header) -> u64 {
 
 /// Decodes all rows of a block of any format.
 pub(crate) fn decode_block(bytes: &[u8], entry: &BlockEntry, header: &Header) -> Result<BlockRows, ColumnError> {
-    if header.is_searchable() { searchable::decode(bytes, entry) } else { old::block::decode(bytes, entry.row_count()) }
+    if header.is_searchable() { searchable::decode(bytes, entry) } else { old::decode(bytes, entry.row_count()) }
 }
 
 fn sum(sizes: &[u32]) -> u64 {

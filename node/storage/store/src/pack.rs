@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::{Class, Window};
 
 use crate::db::Db;
@@ -20,10 +19,6 @@ impl Db {
         let packing = &mut *self.packing.lock();
         self.sweep(packing)?;
         self.reclaim(packing)?;
-        // Format 2 has no packs.
-        if self.format.written() < DiskFormat::Five {
-            return Ok(0);
-        }
         self.list_files(packing)?;
         let windows = self.small_files(packing);
         packing.newest.retain(|window, _| windows.contains_key(window));

@@ -110,7 +110,7 @@ impl View<'_> {
     fn join(&self, id: ExtentId, sliced: &Sliced) -> Option<Filed> {
         let (place, decoder) = (place_of(id, &sliced.place)?, &mut decoder().ok()?);
         let part =
-            StoredPart::at(self, place, Layout::CURRENT, (sliced.block_count + 1, sliced.filters_bytes as usize));
+            StoredPart::at(self, place, Layout::Present, (sliced.block_count + 1, sliced.filters_bytes as usize));
         let empty = |at| BlockEntry { tenant: u32::from(!sliced.own.contains(&at)), ..BlockEntry::default() };
         let (mut blocks, mut own) = (Vec::from_iter((0..sliced.block_count).map(empty)), TenantStreams::default());
         for Slice { block, bytes, .. } in &sliced.slices {

@@ -53,12 +53,12 @@ impl<'a> StoredPart<'a> {
     pub(crate) fn new(view: &'a View<'a>, filed: &'a Filed, part: usize) -> Self {
         let len = filed.header.part(part).stored_bytes as usize;
         let foreign = view.foreign().map(|foreign| ForeignPart::new(foreign, &filed.header, part));
-        Self { foreign, ..Self::at(view, filed.place, filed.header.layout(), (part, len)) }
+        Self { foreign, ..Self::at(view, filed.place, filed.header.layout, (part, len)) }
     }
 
     /// Returns a part of `len` bytes in the database, without the header of its extent.
     pub(crate) fn at(view: &'a View<'a>, place: Place, layout: Layout, (part, len): (usize, usize)) -> Self {
-        let Layout { piece_bytes, pieces_max, .. } = layout;
+        let (piece_bytes, pieces_max) = (layout.piece_bytes(), layout.pieces_max());
         let pieces = std::iter::repeat_with(OnceCell::new).take(len.div_ceil(piece_bytes)).collect();
         Self {
             view,

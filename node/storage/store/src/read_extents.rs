@@ -13,6 +13,7 @@ use crate::catalog::{Kept, Listed};
 use crate::db::View;
 use crate::error::ReadError;
 use crate::extent::{Filed, Sealed, begin, decoder, travel_bytes};
+use crate::header::IndexSize;
 use crate::keys::{Family, LedgerKey, extent_key, segment_bounds};
 use crate::opened::Opened;
 use crate::pieces::StoredPart;
@@ -74,7 +75,8 @@ impl View<'_> {
         // Those of all blocks take longer to expand than a few blocks to read.
         let header = Some(&listed.filed.header).filter(|header| !header.is_partial())?;
         let part = StoredPart::new(self, &listed.filed, header.blocks.len() + 1);
-        let raw = ValueCounts::expand(&part.read(header.filter_bytes()..header.filters?.stored_bytes as usize).ok()?)?;
+        let range = IndexSize::of(header)?.bytes..header.filters?.stored_bytes as usize;
+        let raw = ValueCounts::expand(&part.read(range).ok()?)?;
         self.catalog().keep(Kept::Other, &listed.value_counts, &raw);
         Some(ValueCounts(raw.into()))
     }
@@ -95,7 +97,7 @@ impl View<'_> {
         let Filed { place, header, stored_header } = self.extent(id)?;
         let length = travel_bytes(stored_header.len(), &header) as usize;
         let mut out = begin(&stored_header, length);
-        let (mut at, pieces) = (out.len(), header.parts().count() * header.layout().pieces_max);
+        let (mut at, pieces) = (out.len(), header.parts().count() * header.layout.pieces_max());
         self.read_values(place.family(), place.key(0)..place.key(pieces), 0, &mut |piece| {
             let fits = out.len() + piece.len() <= length;
             fits.then(|| out.extend_from_slice(piece)).ok_or(ReadError::Damaged)
@@ -144,6 +146,10 @@ impl View<'_> {
 
     /// Reads the undamaged parts of an extent.
     pub(crate) fn open(&self, filed: Filed) -> Result<Opened, ReadError> {
+        // The scrub thus finds the old extents that a salvage or another release has stored after the conversion.
+        if filed.header.layout.is_old() && self.foreign().is_none() {
+            self.db.unconverted.lock().note(filed.header.id.segment);
+        }
         let decoder = &mut decoder()?;
         let row_order = self.part(&filed, 0)?.and_then(|bytes| RowOrder::decode(&bytes, &filed.header, decoder).ok());
         let blocks = (1..=filed.header.blocks.len()).map(|at| Ok(self.part(&filed, at)?.map(Bytes::from)));

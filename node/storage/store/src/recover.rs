@@ -10,7 +10,7 @@ use crate::db::{Db, View};
 use crate::directory::DATABASE;
 use crate::error::ReadError;
 use crate::held::Held;
-use crate::keys::{Family, SCATTERED, cover_key};
+use crate::keys::{CONVERTED, Family, SCATTERED, cover_key};
 use crate::period::Period;
 use crate::summaries::RecoveredSegment;
 use crate::unindexed::Unindexed;
@@ -51,6 +51,11 @@ pub(crate) fn recover(db: &Db) -> Result<Vec<RecoveredSegment>, ReadError> {
         db.scattered.lock().marks.extend(segment.map(|segment| (segment, 0)));
     }
     segments.retain(|found| !found.held.is_empty());
+    let unconverted = &mut *db.unconverted.lock();
+    unconverted.is_marked = view.value(Family::Settings, CONVERTED)?.is_some();
+    if !unconverted.is_marked {
+        segments.iter().filter(|found| !found.extents.is_empty()).for_each(|found| unconverted.note(found.segment));
+    }
     Ok(segments)
 }
 

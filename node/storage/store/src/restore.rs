@@ -1,14 +1,14 @@
 //! Stores the extents of an object from a backup or the archive.
 //!
-//! Extents whose batches are all new are verified by their hashes, and written together as one pack. Nothing is decompressed.
+//! Extents whose batches are all new are verified by their hashes, and written together as one pack. Nothing is decompressed,
+//! unless it is [converted](crate::convert).
 //! Only if the store has some batches of an extent, or if some belong to other tenants, the rest is rebuilt for the tail.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc;
 
 use bytes::Bytes;
-use logmesh_base::batch::{Batch, BatchFrame, id_of};
-use logmesh_base::format::DiskFormat;
+use logmesh_base::batch::{Batch, BatchFrame};
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
@@ -25,6 +25,7 @@ use crate::keys::{Family, Home, Pack, Place, extent_key};
 use crate::known_extents::Change;
 use crate::ledger::{decode_entries, encode_entries};
 use crate::object::Entry;
+use crate::seal::Priority;
 use crate::store::Store;
 
 /// An extent as an object has it. Nothing of it is verified yet.
@@ -61,9 +62,7 @@ impl Packaged {
         let agrees = header.id == self.id
             && header.sizes.len() == ledger.len()
             && header.batch_ids.is_none_or(|hash| hash == hash_of_ids(&ledger));
-        let verified = Verified { sealed, ledger };
-        // Only its batches prove the ledger of an extent of format 2.
-        (agrees && (verified.sealed.header.batch_ids.is_some() || verified.rebuild().is_some())).then_some(verified)
+        agrees.then_some(Verified { sealed, ledger })
     }
 }
 
@@ -90,8 +89,13 @@ impl Store {
             let taken = taken.entry(segment).or_default();
             match &db.view().held_within(&segment, from..to)?[..] {
                 [] if is_whole && taken.intersection(&extent.id.seqs()).is_empty() => {
+                    let Verified { sealed, ledger } = verified;
+                    let Some(sealed) = db.converted(sealed, &ledger, Priority::Normal) else {
+                        restored.damaged.push(extent.id);
+                        continue;
+                    };
                     *taken = taken.union(&extent.id.seqs());
-                    new.push(verified);
+                    new.push(Verified { sealed, ledger });
                 }
                 [Held::Extent(id, ledger)] if is_whole && *id == extent.id => {
                     restored.extents.push((*id, stored(id, ledger)));
@@ -121,7 +125,7 @@ impl Store {
         if tenants.is_empty() && known.len() == extent.ledger.len() {
             return Ok(Some((from..to).filter_map(kept).collect()));
         }
-        let Some(batches) = extent.rebuild() else { return Ok(None) };
+        let Some(batches) = extent.sealed.batches(&extent.ledger) else { return Ok(None) };
         let (mut all, mut frames) = (Vec::new(), Vec::new());
         for ((seq, batch), entry) in (from..to).zip(batches).zip(&extent.ledger) {
             let Ok(Batch { tenant, .. }) = Batch::decode(&batch) else { return Ok(None) };
@@ -143,7 +147,7 @@ impl Store {
     }
 }
 
-/// An extent that matches its hashes and its ledger entries.
+/// An extent that matches its hashes and its ledger entries. In format 2, only rebuilding its batches proves the entries.
 struct Verified {
     sealed: Sealed,
     ledger: Vec<LedgerEntry>,
@@ -153,23 +157,13 @@ impl Verified {
     fn id(&self) -> ExtentId {
         self.sealed.header.id
     }
-
-    /// Returns all batches with their notes, or `None` if one does not match its id.
-    fn rebuild(&self) -> Option<Vec<Vec<u8>>> {
-        let mut batches = Vec::new();
-        let rebuilt = self.sealed.clone().open().ok()?.rebuild(&|_| true, &mut |seq, batch| {
-            let id = self.ledger[(seq - self.id().from) as usize].id;
-            batches.extend(batch.filter(|batch| id_of(batch) == Some(id)));
-        });
-        (rebuilt.is_ok() && batches.len() == self.ledger.len()).then_some(batches)
-    }
 }
 
 impl Db {
     /// Finishes pending removals of these segments.
     fn prepare_restore(&self, segments: impl IntoIterator<Item = SegmentId>) -> Result<(), WriteError> {
         let _changing = self.changing.lock();
-        segments.into_iter().try_for_each(|segment| self.prepare_write(&segment))
+        segments.into_iter().try_for_each(|segment| self.finish_drop(&segment))
     }
 
     /// Writes extents that are sorted by their keys, and of which the store has no batch.
@@ -178,7 +172,6 @@ impl Db {
         if !self.disk.has_reserve() {
             return Err(RestoreError::DiskFull);
         }
-        self.raise_format(extents.iter().map(|it| it.sealed.header.format).fold(DiskFormat::Five, DiskFormat::max))?;
         let bytes: u64 = extents.iter().map(|extent| extent.sealed.bytes()).sum();
         let home = if bytes >= self.settings.extent_file_bytes_min as u64 { Home::Pack } else { Home::Shared };
         let _filing = self.filing.read();

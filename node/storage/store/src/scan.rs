@@ -16,7 +16,6 @@ mod list;
 mod narrow;
 mod news;
 mod objects;
-mod old;
 mod outcome;
 mod overlaps;
 mod pick;
@@ -50,7 +49,6 @@ use twox_hash::XxHash3_64;
 
 use crate::db::View;
 use crate::error::ReadError;
-use crate::header::IndexSize;
 use crate::period::Period;
 pub use crate::scan::accepted::{AcceptedSink, Page, Portion, Unread};
 pub(crate) use crate::scan::accepted::{portions, scan_accepted};
@@ -327,7 +325,7 @@ impl Scan<'_> {
         self.planner.skip_blocks(&mut units, &mut self.findings);
         self.planner.mark_distinct(&mut units);
         let (newest_first, mut repeats) = (self.request.newest_first, Repeats::default());
-        let first_block = units.partition_point(|unit| !unit.has_spans());
+        let first_block = units.partition_point(|unit| !unit.is_block());
         self.read(&units[..first_block], &rests(units.iter(), next, newest_first), &mut repeats)?;
         units.drain(..first_block);
         repeats.find_shared(&mut units);
@@ -388,7 +386,7 @@ impl Scan<'_> {
                     ControlFlow::Break(())
                 };
             };
-            if request.counting.is_some() && !units[at].has_spans() {
+            if request.counting.is_some() && !units[at].is_block() {
                 repeats.add_times(&read.rows);
             }
             let rest = Timestamp::from_nanos(rests[at]);
@@ -411,20 +409,24 @@ fn read_with_details(reader: &Reader<'_>, request: &ScanRequest<'_>, unit: &Unit
             details.lines_rebuilt += whole.map(|rows| rows.len() as u64).sum::<u64>();
             // The search for its deleted rows may have counted it already.
             details.blocks_read = 1;
-            details.blocks_without_index += u64::from(IndexSize::of(&chosen.listed.filed.header).is_none());
+            details.blocks_without_index += u64::from(chosen.header().layout.is_old());
+        }
+        Source::Rebuilt(chosen, _) if chosen.header().layout.is_old() => {
+            details.blocks_read = chosen.blocks().count() as u64;
+            details.blocks_without_index = details.blocks_read;
         }
         Source::Tail(..) | Source::Rebuilt(..) => details.unsealed_bytes += outcome.bytes_scanned,
     }
     (read, found)
 }
 
-/// Sorts units in reading order. Scans that count entries need everything else before the blocks with known spans,
+/// Sorts units in reading order. Scans that count entries need everything else before the blocks,
 /// because only then do they know which rows of these blocks can be repeated.
 fn order(units: &mut [Unit], request: &ScanRequest<'_>) {
     if request.newest_first {
         units.sort_by_key(|unit| Reverse(unit.last));
     } else {
-        units.sort_by_key(|unit| (request.counting.is_some() && unit.has_spans(), unit.first));
+        units.sort_by_key(|unit| (request.counting.is_some() && unit.is_block(), unit.first));
     }
 }
 

@@ -3,7 +3,6 @@
 //! Before anything is removed, the new extent is decoded in memory and must reproduce each batch byte for byte.
 
 use logmesh_base::batch::id_of;
-use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::ExtentId;
 use logmesh_base::seq_set::SeqSet;
@@ -29,6 +28,16 @@ pub enum Priority {
     Normal,
     /// That of [`cores::lower_priority`].
     Low,
+}
+
+impl Priority {
+    /// Runs `work` on a core at this priority.
+    pub(crate) fn run<T: Send>(self, work: impl FnOnce() -> T + Send) -> T {
+        match self {
+            Self::Normal => cores::on_core(work),
+            Self::Low => cores::at_low_priority(work),
+        }
+    }
 }
 
 /// Seals the batches of `id`.
@@ -86,18 +95,14 @@ impl Source {
             return Err(SealError::DiskFull);
         }
         let Self { batches, entries } = self;
-        let format = db.block_format();
         let work = || {
             let summary = db.summaries.summarise(&batches);
-            let sealed = encode_checked(format, &id, batches, &entries);
+            let sealed = encode_checked(db.block_bytes(), &id, batches, &entries);
             summary.filter(|_| sealed.is_ok()).into_iter().for_each(|summary| db.summaries.keep(id, summary));
             sealed
         };
         // The write keeps the caller's priority, because commits wait for it.
-        let sealed = match priority {
-            Priority::Normal => cores::on_core(work),
-            Priority::Low => cores::at_low_priority(work),
-        }?;
+        let sealed = priority.run(work)?;
         Ok((Change { id, entries, expected: Expected::Batches }, sealed))
     }
 
@@ -144,8 +149,6 @@ impl Change {
     /// data that it replaces. Fails if the range has changed in the meantime.
     pub(crate) fn write(&self, db: &Db, sealed: &Sealed) -> Result<Extent, SealError> {
         let described = sealed.describe().map_err(SealError::encoding)?;
-        // An adopted extent can have a newer format than those that this store seals.
-        db.raise_format(sealed.header.format)?;
         let _filing = db.filing.read();
         let place = self.place(db, sealed);
         let parts = sealed.entries(&place);
@@ -274,7 +277,7 @@ impl Db {
     /// Returns whether coalescing is enabled, and a tenant has at least `index_streams_min` streams in the extent.
     pub(crate) fn is_scattered(&self, header: &Header) -> bool {
         let has_many = header.tenants.iter().any(|tenant| tenant.streams.len() >= self.settings.index_streams_min);
-        has_many && self.settings.coalesced_bytes_max > 0 && self.format.has_taken(DiskFormat::Seven)
+        has_many && self.settings.coalesced_bytes_max > 0
     }
 
     /// Writes the tail's buffer to disk if it has grown. This is cheapest right after a seal, because RocksDB does not

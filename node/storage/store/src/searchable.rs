@@ -4,9 +4,8 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
-use logmesh_base::format::DiskFormat;
 use logmesh_base::rows::{Detached, Excerpts, Shorten};
-use logmesh_blocks::{Block, BlockError, Encoded, Encoder, RowSet, Rows, Storage, Version};
+use logmesh_blocks::{Block, BlockError, Encoder, RowSet, Rows, Storage};
 
 use crate::block::BlockRows;
 use crate::columns::ColumnError;
@@ -16,13 +15,8 @@ use crate::sections::Tag;
 use crate::sort_rows::Row;
 use crate::tally::Tally;
 
-/// Returns the encoder for the blocks of a disk format.
-pub(crate) fn encoder(format: DiskFormat) -> Result<Encoder, BlockError> {
-    Encoder::new(if format >= DiskFormat::Six { Version::Fields } else { Version::Shapes })
-}
-
-/// Encodes the rows as a block. Adds to `entry` what only headers of searchable blocks contain.
-pub(crate) fn encode(rows: &[Row<'_>], entry: &mut BlockEntry, encoder: &mut Encoder) -> Result<Encoded, ColumnError> {
+/// Encodes the rows as a block. Adds its tally and its sections to `entry`.
+pub(crate) fn encode(rows: &[Row<'_>], entry: &mut BlockEntry, encoder: &mut Encoder) -> Result<Vec<u8>, ColumnError> {
     let mut text = Vec::with_capacity(entry.lines_bytes as usize);
     let (mut ends, mut timestamps) = (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
     for row in rows {
@@ -45,9 +39,8 @@ pub(crate) fn encode(rows: &[Row<'_>], entry: &mut BlockEntry, encoder: &mut Enc
         entry.tally = Some(tally);
         entry.sections.insert(Tag::TallySizes, sizes);
     }
-    entry.filter_bytes = number(encoded.filter.len())?;
     escaped_rows::add(entry, &encoded.escaped_rows);
-    Ok(encoded)
+    Ok(encoded.bytes)
 }
 
 /// Returns the distinct metadata, and the index of each row's metadata. Both are empty if no row has metadata.

@@ -20,8 +20,6 @@ pub struct Settings {
     pub disk_reserve_percent: u8,
     /// Uncompressed size of a block. Smaller blocks compress less, and larger ones take more memory (measured).
     pub block_bytes: usize,
-    /// Compression of the text in new blocks. Existing blocks stay as they are.
-    pub compression: Compression,
     /// Minimum compressed size of an extent that gets a file of its own. Smaller extents share files, so that segments
     /// with little data do not create thousands of files. The default is a guess.
     pub extent_file_bytes_min: usize,
@@ -97,7 +95,6 @@ impl Default for Settings {
             disk_reserve_bytes: 1 << 30,
             disk_reserve_percent: 0,
             block_bytes: 4 << 20,
-            compression: Compression::Zstd,
             extent_file_bytes_min: 512 << 10,
             pack_bytes: 64 << 20,
             pack_after: Duration::from_secs(30),
@@ -118,20 +115,6 @@ impl Default for Settings {
             vital_prefixes: &[],
         }
     }
-}
-
-/// Compression of the text in a block. Each block states which one it uses, so every node can read all blocks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Compression {
-    /// zstd, level 1 (RFC 8878): the smallest output.
-    Zstd,
-    /// LZ4 block format: 1.5 to 1.8 times the size of zstd, but searches are up to 1.5 times as fast.
-    Lz4,
-}
-
-impl Compression {
-    /// All variants.
-    pub const ALL: [Self; 2] = [Self::Zstd, Self::Lz4];
 }
 
 /// Where to read the free space from.

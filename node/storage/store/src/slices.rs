@@ -5,12 +5,12 @@
 
 use std::ops::Range;
 
-use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::ExtentId;
 use logmesh_base::varint::put_u64;
 
 use crate::columns::{ColumnError, Encoder, take_u32};
 use crate::header::{BlockEntry, Header, Part, TenantStreams};
+use crate::layout::Layout;
 use crate::sections::{Sections, Tag};
 
 /// Appends the slice of each block to `index`. Returns the section.
@@ -43,7 +43,7 @@ pub(crate) fn ranges(header: &Header) -> Option<Vec<Range<u32>>> {
 pub(crate) fn blank(id: ExtentId, tenant: TenantStreams) -> Header {
     Header {
         id,
-        format: DiskFormat::Six,
+        layout: Layout::Present,
         first: 0,
         last: 0,
         row_order: Part::default(),

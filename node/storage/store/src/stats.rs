@@ -35,6 +35,8 @@ pub struct Stats {
     pub unindexed_windows: u64,
     /// Segments whose extents may have to be coalesced.
     pub uncoalesced_segments: u64,
+    /// Segments that may have extents of an old format.
+    pub unconverted_segments: u64,
     /// Bytes that wait for the writer.
     pub queue_bytes: u64,
     /// Size of the write buffers.

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use logmesh_base::batch::BatchFrame;
 use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::record::Labels;
@@ -32,7 +31,6 @@ use crate::foreign::Foreign;
 use crate::frames::Frames;
 use crate::keys::Family;
 use crate::marks::Reach;
-use crate::notes::without_notes;
 use crate::open::open;
 use crate::quarantine;
 use crate::recover::Recovered;
@@ -110,9 +108,7 @@ impl Store {
     pub fn commit_with(&self, work: Commit, settings: SettingChanges, done: Done) {
         let bytes = work.size_bytes() + settings.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
         match self.inner.queue.reserve(bytes) {
-            Ok(()) => {
-                self.inner.queue.push(Job::prepare(&work, settings, bytes, done, self.db().format.allows_notes()))
-            }
+            Ok(()) => self.inner.queue.push(Job::prepare(&work, settings, bytes, done)),
             Err(error) => done(Err(error)),
         }
     }
@@ -134,14 +130,6 @@ impl Store {
     /// as many as fit into `bytes_max`. Skips batches that the store does not have.
     pub fn frames(&self, segment: &SegmentId, seqs: &SeqSet, bytes_max: usize) -> Result<Frames, ReadError> {
         self.db().view().frames(segment, seqs, bytes_max)
-    }
-
-    /// Converts frames of this store for a peer that reads at most `format`. Leaves out those that it cannot read.
-    pub fn convert_frames(&self, frames: Vec<BatchFrame>, format: DiskFormat) -> Vec<BatchFrame> {
-        if format >= DiskFormat::Six || !self.db().format.allows_notes() {
-            return frames;
-        }
-        frames.into_iter().filter_map(without_notes).collect()
     }
 
     /// Seals the batches `range` of `segment` into one extent, which replaces all extents within the range. The store
@@ -189,7 +177,7 @@ impl Store {
     }
 
     /// Stores an extent from a peer, which replaces all extents within its range. Fails if a batch differs from the
-    /// ledger; adds batches that the ledger lacks. Returns all batches of the extent.
+    /// ledger; adds batches that the ledger lacks. Converts an extent of an old format first. Returns all its batches.
     pub fn adopt(&self, id: &ExtentId, bytes: &Bytes) -> Result<Vec<Stored>, AdoptError> {
         adopt(self.db(), id, bytes)
     }
@@ -348,22 +336,7 @@ impl Store {
 
     /// Returns the format of new extents.
     pub fn format(&self) -> DiskFormat {
-        self.db().format.written()
-    }
-
-    /// Returns whether the store can never take an older format than this.
-    pub fn has_taken(&self, format: DiskFormat) -> bool {
-        self.db().format.has_taken(format)
-    }
-
-    /// Writes at least this format from now on, also after a restart. Older releases then refuse to open the store.
-    pub fn raise_format(&self, format: DiskFormat) -> std::io::Result<()> {
-        self.db().format.raise(format)
-    }
-
-    /// Makes a new store write an older format until [`Store::raise_format`], as far as its contents allow it.
-    pub fn lower_format(&self, format: DiskFormat) -> std::io::Result<()> {
-        self.db().format.lower(format)
+        DiskFormat::PRESENT
     }
 
     /// Saves disk space and files: frees the space of dropped extents, merges the files of small extents, and shrinks the
@@ -381,7 +354,7 @@ impl Store {
     }
 
     /// Saves the summaries of segments that have not changed for `quiet`, for at most about a second. Returns whether more may
-    /// be due. Does nothing before format 7.
+    /// be due.
     pub fn summarize(&self, quiet: std::time::Duration) -> Result<bool, WriteError> {
         self.db().summarize(quiet)
     }
@@ -390,6 +363,12 @@ impl Store {
     /// Returns the new extent, or `None` if none is due. Takes about a second.
     pub fn coalesce(&self) -> Result<Option<ExtentId>, WriteError> {
         self.db().coalesce()
+    }
+
+    /// Seals some extents of an old format again, at a low priority, the newest segment first. Returns these extents, which have
+    /// one segment, or `None` if no work is due or the disk is full. Takes about a second.
+    pub fn convert(&self) -> Result<Option<Vec<ExtentId>>, WriteError> {
+        self.db().convert()
     }
 
     /// Builds the indexes of some windows from the segments that have summaries. A window that has not changed for `quiet` gets

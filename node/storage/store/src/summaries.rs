@@ -1,5 +1,4 @@
-//! Saves a summary of each quiet segment, so that a start reads neither ledgers nor headers. Needs format 7, because older
-//! releases would change a segment and leave its summary.
+//! Saves a summary of each quiet segment, so that a start reads neither ledgers nor headers.
 //!
 //! [`Db::write_segments`] replaces a summary with a placeholder in the write that changes the segment. Summaries are
 //! derived: a start reads the ledger of a segment whose summary it cannot use.
@@ -8,7 +7,6 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use logmesh_base::codec;
-use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::{Ledger, SegmentSummary};
 use logmesh_base::segment::{SegmentId, Window};
 use logmesh_base::seq_set::SeqSet;
@@ -135,7 +133,7 @@ impl View<'_> {
 impl Db {
     /// Saves the summaries of some segments that have not changed for `quiet`. Returns whether more may be due.
     pub(crate) fn summarize(&self, quiet: Duration) -> Result<bool, WriteError> {
-        if !self.format.has_taken(DiskFormat::Seven) || self.disk.failure().is_some() || !self.disk.has_reserve() {
+        if self.disk.failure().is_some() || !self.disk.has_reserve() {
             return Ok(false);
         }
         self.complete_list()?;

@@ -1,4 +1,4 @@
-//! Decides which twins are repeats in format 6. Twins are rows of a block with the same stream, time and line.
+//! Decides which twins are repeats. Twins are rows of a block with the same stream, time and line.
 //!
 //! The store does not know when a query takes two entries for equal. It relies on one rule: entries differ if their
 //! metadata differs in more than the order of its pairs and in what a node may have detected.

@@ -1,4 +1,4 @@
-//! The state that the jobs for packs, free space and erasures keep in memory between their runs.
+//! The state that the jobs for packs, free space, conversion and erasures keep in memory between their runs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -43,6 +43,27 @@ pub(crate) struct Waste {
     pub(crate) unflushed_bytes: u64,
     /// [`Stats::wal_bytes`](crate::Stats::wal_bytes) at the last flush of all families.
     pub(crate) logged_at_flush: u64,
+}
+
+/// The work that is left for [conversion](crate::convert).
+#[derive(Default)]
+pub(crate) struct Unconverted {
+    /// The segments that may have old extents, each with the time from which it is due. At most one entry for each that is
+    /// stored or was just dropped.
+    pub(crate) segments: BTreeMap<SegmentId, Instant>,
+    /// Whether the database has the mark [`CONVERTED`](crate::keys::CONVERTED).
+    pub(crate) is_marked: bool,
+}
+
+impl Unconverted {
+    pub(crate) fn note(&mut self, segment: SegmentId) {
+        self.segments.entry(segment).or_insert_with(Instant::now);
+    }
+
+    pub(crate) fn newest_due(&self) -> Option<SegmentId> {
+        let now = Instant::now();
+        self.segments.iter().rfind(|(_, due)| **due <= now).map(|(segment, _)| *segment)
+    }
 }
 
 /// The part of the [marks of erasures](crate::marks) that is in memory.

@@ -6,7 +6,6 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::SegmentId;
 use rocksdb::WriteBatch;
@@ -70,7 +69,7 @@ fn write_group(db: &Db, jobs: &[Job]) -> Result<Vec<Committed>, CommitError> {
     }
     let _changing = db.changing.lock();
     let segments: BTreeSet<SegmentId> = jobs.iter().flat_map(|job| &job.batches).map(|batch| batch.segment).collect();
-    segments.iter().try_for_each(|segment| db.prepare_write(segment))?;
+    segments.iter().try_for_each(|segment| db.finish_drop(segment))?;
     loop {
         let view = db.view();
         match Group::decide(&view, jobs)? {
@@ -146,9 +145,6 @@ impl<'a> Group<'a> {
     fn write(&self, db: &Db) -> Result<(), CommitError> {
         if self.new.is_empty() && self.settings.is_empty() {
             return Ok(());
-        }
-        if self.new.iter().any(|packed| packed.has_notes) {
-            db.raise_format(DiskFormat::Six)?;
         }
         let bytes = self.new.iter().map(|packed| packed.body.len() + 256).sum();
         let build = || {

@@ -12,13 +12,13 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use logmesh_base::format::DiskFormat;
 use logmesh_base::id::{BatchId, Boot, JournalId, NodeId};
 use logmesh_base::record::{ChunkWriter, Labels};
 use logmesh_base::segment::{ExtentId, SegmentId, Window};
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
-use logmesh_store::damage::{Target, flip};
+use logmesh_store::damage::{Target, flip, plant};
+use logmesh_store::object::Object;
 use logmesh_store::{Append, Commit, Frames, ScanRequest, Settings, Store, Verified};
 
 /// Number of acknowledgements before each kill. Chosen so that kills hit the first commits, the first seals and later
@@ -71,6 +71,33 @@ fn changes_are_atomic_when_the_process_is_killed() {
         }
     }
     assert!(interrupted > 0, "no kill came between a write and its report");
+}
+
+#[test]
+fn a_conversion_loses_nothing_when_the_process_is_killed() {
+    let frozen: [&[u8]; 2] = [include_bytes!("../src/tests/format-2.bin"), include_bytes!("../src/tests/format-5.bin")];
+    let mut interrupted = 0;
+    for round in 0..8 {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || Store::open(&directory.path().join("store"), settings(round)).unwrap();
+        let object = Object::decode(Bytes::from_static(frozen[round as usize / 4])).unwrap();
+        let (store, old) = (open().0, Vec::from_iter(object.extents().map(Result::unwrap)));
+        old.iter().for_each(|extent| plant(&store, extent).unwrap());
+        drop(store);
+        let child = Child { directory: directory.path(), work: "convert", round };
+        child.run_and_kill(1 + round as usize / 2 % 2, |line| (line == "converting.").then_some(()));
+        let (store, recovered) = open();
+        let copy =
+            |id: &ExtentId| store.extents_for_object(&id.segment, &id.seqs(), u64::MAX).unwrap().extents.remove(0);
+        interrupted += usize::from(old.iter().any(|extent| copy(&extent.id) == *extent));
+        while store.convert().unwrap().is_some() {}
+        assert_eq!((recovered.has_lost_data, store.stats().unconverted_segments), (false, 0));
+        for extent in &old {
+            let new = copy(&extent.id);
+            assert!(new.bytes != extent.bytes && new.ledger == extent.ledger && new.batches().is_ok(), "round {round}");
+        }
+    }
+    assert!(interrupted > 0, "no kill came before the end of a conversion");
 }
 
 /// The batches that the ledger of a segment lists, and the damaged ones among them.
@@ -128,7 +155,6 @@ fn seal_extents(directory: &Path) {
     // Small blocks, so that the first block has only rows of the first batch.
     let settings = Settings { block_bytes: 500, ..settings(1) };
     let (peer, _) = Store::open(&directory.join("peer"), settings).unwrap();
-    peer.lower_format(DiskFormat::Two).unwrap();
     let parts = 0..parts(CHANGE_ROUNDS.len() as u32).start;
     append(&peer, parts.clone(), &[0, 1, 2, 3]);
     for part in parts {
@@ -247,7 +273,6 @@ fn child_process() {
     };
     let (directory, round) = (PathBuf::from(directory), round.parse().unwrap());
     let (store, _) = Store::open(&directory.join("store"), settings(round)).unwrap();
-    store.lower_format(DiskFormat::Two).unwrap();
     // Begins a new line, because the test harness has already written to the current one.
     say("");
     match &work[..] {
@@ -255,6 +280,10 @@ fn child_process() {
         "change" => {
             append(&store, parts(round), &HELD_BEFORE_ADOPTION);
             parts(round).for_each(|part| change(&store, part, std::fs::read(extent_path(&directory, part)).unwrap()));
+        }
+        "convert" => {
+            say("converting.");
+            std::iter::from_fn(|| store.convert().unwrap()).for_each(|_| say("converting."));
         }
         other => panic!("unknown work: {other}"),
     }
@@ -304,9 +333,6 @@ fn say(line: &str) {
 
 /// Stores batches, seals them, and merges the files of extents. Later rounds also coalesce and index earlier segments.
 fn write_and_seal(store: &Store, round: u32) {
-    if round > 3 {
-        store.raise_format(DiskFormat::PRESENT).unwrap();
-    }
     let seal = |part, range| {
         store.seal(&segment(part), range).unwrap();
         store.tidy().unwrap();

@@ -158,6 +158,14 @@ impl Session {
         }
     }
 
+    /// Waits until no node has an extent of an old format.
+    pub(super) fn wait_converted(&self) {
+        for node in self.node.iter().chain(&self.peers) {
+            let waiting = || node.client().metric("logmesh_store_unconverted_segments");
+            eventually(LONG_TIMEOUT, "all extents are converted", || (waiting() == Some(0.0)).then_some(()));
+        }
+    }
+
     /// Kills the node, so that its latest batches exist only in the write-ahead log, and writes `data.tar.gz`.
     /// Forwarders get the push `unsent` after that, and are killed, too.
     pub(super) fn save(mut self, release: &Path, unsent: &str) {

@@ -35,6 +35,8 @@ pub struct Health {
     pub unindexed_hours: Gauge,
     /// Segments whose extents may have to be coalesced.
     pub uncoalesced_segments: Gauge,
+    /// Segments that may have extents of an old format.
+    pub unconverted_segments: Gauge,
     /// Whether some data has gone unchecked for longer than the scrub period.
     pub scrub_overdue: Gauge,
     pub failing_rules: Gauge,
@@ -93,6 +95,10 @@ impl Health {
             uncoalesced_segments: gauge(
                 "store_uncoalesced_segments",
                 "Segments with many streams whose extents may have to be coalesced",
+            ),
+            unconverted_segments: gauge(
+                "store_unconverted_segments",
+                "Segments that may have extents of an older disk format, which are converted in the background",
             ),
             unindexed_hours: gauge("store_unindexed_hours", "Hours of logs whose index may have to be built"),
             scrub_overdue: gauge(

@@ -12,7 +12,6 @@ use logmesh_protocol::record::{ChunkWriter, Labels};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::Timestamp;
-use logmesh_protocol::version::DiskFormat;
 use logmesh_runtime::limits::Readers;
 use logmesh_store::{Append, Commit, Settings, Store};
 use logmesh_template::Interrupt;
@@ -306,7 +305,6 @@ fn open_store() -> (TempDir, Store) {
     let directory = TempDir::new().unwrap();
     let settings = Settings { disk_reserve_bytes: 0, ..Settings::default() };
     let store = Store::open(&directory.path().join("store"), settings).unwrap().0;
-    store.raise_format(DiskFormat::PRESENT).unwrap();
     (directory, store)
 }
 

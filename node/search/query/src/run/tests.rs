@@ -16,7 +16,6 @@ use logmesh_protocol::id::{Boot, JournalId, NodeId};
 use logmesh_protocol::record::{ChunkWriter, put_metadata};
 use logmesh_protocol::rows::StreamRows;
 use logmesh_protocol::segment::Window;
-use logmesh_protocol::version::DiskFormat;
 use logmesh_store::{Append, Commit, Settings};
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_assert_eq};
@@ -70,7 +69,6 @@ fn open_store(block_bytes: usize) -> (TempDir, Store) {
     let directory = TempDir::new().unwrap();
     let settings = Settings { disk_reserve_bytes: 0, block_bytes, ..Settings::default() };
     let store = Store::open(&directory.path().join("store"), settings).unwrap().0;
-    store.raise_format(DiskFormat::PRESENT).unwrap();
     (directory, store)
 }
 

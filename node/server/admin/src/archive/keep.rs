@@ -9,7 +9,6 @@ use logmesh_protocol::seq_set::SeqSet;
 use logmesh_query::archive::Archive;
 use logmesh_query::archive::catalog::{Catalog, Fault};
 use logmesh_runtime::mesh::Mesh;
-use logmesh_store::DiskFormat;
 use logmesh_store::Store;
 use logmesh_store::object::{Builder, ExtentCopy, Footer, Name, Object, ObjectError};
 use tokio::task::spawn_blocking;
@@ -93,7 +92,7 @@ impl Keeper {
         let unreadable =
             |error: &dyn std::fmt::Display| StepError::Other(format!("cannot read this node's copy: {error}"));
         let build = move || {
-            let mut builder = Builder::new().indexing(store.has_taken(DiskFormat::Seven));
+            let mut builder = Builder::new().indexing(true);
             for (segment, mut seqs) in batches {
                 while !seqs.is_empty() {
                     let gathered =

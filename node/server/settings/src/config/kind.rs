@@ -2,8 +2,6 @@
 
 use std::path::PathBuf;
 
-use logmesh_store::Compression;
-
 use super::settings::Shown;
 use super::unit::{parse_duration, parse_size, show_duration, show_size};
 use super::{AuthMode, LogFormat};
@@ -199,27 +197,5 @@ pub(super) mod auth_mode {
 
     pub(in crate::config) fn show(value: &AuthMode) -> Shown {
         Shown::Text(format!("{value:?}").to_lowercase())
-    }
-}
-
-pub(super) mod compression {
-    use super::{Compression, Shown};
-
-    pub(in crate::config) fn read(typed: &str) -> Result<Compression, String> {
-        match typed {
-            "zstd" => Ok(Compression::Zstd),
-            "lz4" => Ok(Compression::Lz4),
-            other => Err(format!("{other:?} is neither zstd nor lz4")),
-        }
-    }
-
-    pub(in crate::config) fn show(value: &Compression) -> Shown {
-        Shown::Text(
-            match value {
-                Compression::Zstd => "zstd",
-                Compression::Lz4 => "lz4",
-            }
-            .to_owned(),
-        )
     }
 }

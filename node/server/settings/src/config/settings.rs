@@ -5,8 +5,8 @@
 use super::archive::{endpoint, location};
 use super::collect::{choice, jobs, pairs, sources};
 use super::kind::{
-    address, auth_mode, compression, count, duration, globs, list, log_format, optional_address, optional_path,
-    parsed_list, path, size, switch, text,
+    address, auth_mode, count, duration, globs, list, log_format, optional_address, optional_path, parsed_list, path,
+    size, switch, text,
 };
 use super::oidc::grants;
 use super::{Config, reserve};
@@ -337,9 +337,8 @@ settings! {
     /// New records are also compressed when no others have arrived for this time. If it is a minute or longer, less than
     /// 64 KiB wait for the end of their hour.
     "store.seal_after_quiet": own.seal_after_quiet as duration in "1s"..="1d";
-    /// Compression of records in the disk format of older releases, which a node writes only during an upgrade of the
-    /// mesh. zstd takes less disk space, lz4 is searched faster. The current format ignores this setting.
-    "store.compression": own.compression as compression;
+    /// Has no effect. Records are always compressed with zstd.
+    "store.compression": own.compression as text;
     /// How often the node reads all its data to find damage. It goes on after a restart.
     "store.scrub_period": own.scrub_period as duration in "1m"..="3650d";
     /// Free disk space below which the node refuses pushes with status 507. It still answers queries. A size from
@@ -479,8 +478,6 @@ mod tests {
     use std::collections::BTreeSet;
     use std::path::PathBuf;
 
-    use logmesh_store::Compression;
-
     use super::super::LogFormat;
     use super::*;
 
@@ -553,10 +550,9 @@ mod tests {
         assert_eq!(config.own.seeds, ["a:1", "b:2"]);
         assert_eq!(config.own.log_format, LogFormat::Json);
         assert_eq!(config.mesh.retention.as_secs(), 7 * 86_400);
-        assert_eq!(config.own.compression, Compression::Lz4);
         assert_eq!(config.limits.line_bytes_max, 1 << 20);
         assert_eq!(config.query.concurrency, 3);
-        let unknown = (find("store.compression").unwrap().set)(&mut config, "snappy");
-        assert_eq!(unknown, Err("\"snappy\" is neither zstd nor lz4".to_owned()));
+        let unknown = (find("node.log_format").unwrap().set)(&mut config, "xml");
+        assert_eq!(unknown, Err("\"xml\" is neither text nor json".to_owned()));
     }
 }

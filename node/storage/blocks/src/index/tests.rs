@@ -7,14 +7,14 @@ use proptest::prelude::{Strategy, any, prop_assert, proptest};
 use proptest::sample::{Index as Choice, select};
 
 use super::*;
-use crate::{Encoder, Rows, Version};
+use crate::{Encoder, Rows};
 
 struct Stored(EncodedIndex, usize);
 
 impl Stored {
     /// Indexes blocks of lines. Each line is instead the metadata `m` of a row if `as_metadata`.
     fn new(blocks: &[Vec<String>], as_metadata: bool) -> Self {
-        let mut encoder = Encoder::new(Version::Fields).unwrap();
+        let mut encoder = Encoder::new().unwrap();
         for lines in blocks {
             let (mut text, mut ends, mut pairs) = (Vec::new(), Vec::new(), Vec::new());
             for line in lines {
@@ -30,7 +30,7 @@ impl Stored {
                 .encode(&Rows { text: &text, ends: &ends, timestamps, stream_starts: &[0], metadata, metadata_at })
                 .unwrap();
         }
-        Self(encoder.into_index().unwrap(), blocks.len())
+        Self(encoder.into_index(), blocks.len())
     }
 
     /// Returns the blocks that may meet a condition.

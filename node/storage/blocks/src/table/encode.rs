@@ -91,9 +91,7 @@ pub(super) fn put_table(
     for field in fields.iter().map(|at| &builder.parts[*at]) {
         put_u64(&mut output.out, numbers[usize::from(field.parent)].into());
         output.put_field(field, tree.syntax)?;
-        if let Some(index) = &mut output.writer.index {
-            add_field(index, tree.syntax, &builder.leads_of(field), field.form, field.values.values());
-        }
+        add_field(&mut output.writer.index, tree.syntax, &builder.leads_of(field), field.form, field.values.values());
     }
     let mut ambiguous = Collected::default();
     tree.ambiguous.iter().for_each(|row| ambiguous.push(*row, &[], Span::default()));

@@ -8,7 +8,7 @@ use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 
 use super::{Form, walk};
 use crate::tests::{encode, open};
-use crate::{CountReader, Encoder, RowSet, Rows, StreamCount, Version};
+use crate::{CountReader, Encoder, RowSet, Rows, StreamCount};
 
 /// Returns lists of lines in which keys repeat often enough to get fields.
 pub(crate) fn lines() -> impl Strategy<Value = Vec<Vec<u8>>> {
@@ -277,7 +277,7 @@ proptest! {
         let (metadata, at) = (Vec::from_iter(all.iter().map(Vec::as_slice)), Vec::from_iter(0..count as u32));
         let (ends, timestamps) = (&vec![0; count], &vec![0; count]);
         let input = Rows { text: b"", ends, timestamps, stream_starts: &[0], metadata: &metadata, metadata_at: &at };
-        let encoded = Encoder::new(Version::Fields).unwrap().encode(&input).unwrap();
+        let encoded = Encoder::new().unwrap().encode(&input).unwrap();
         let (block, query, rows) = (open(&encoded.bytes, count).unwrap(), Query::new(is_narrow), selection(mask, count));
         let (whole, short) = (block.metadata_of(&rows).unwrap(), block.short_metadata(&rows, &query, &mut Detached::default()).unwrap());
         for (place, row) in rows.iter(count).enumerate() {

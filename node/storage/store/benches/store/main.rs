@@ -10,14 +10,13 @@ use std::sync::mpsc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use logmesh_base::format::DiskFormat;
 use logmesh_base::id::{Boot, JournalId, NodeId};
 use logmesh_base::record::{ChunkWriter, Labels};
 use logmesh_base::rows::{LinePattern, LineTest, LineText, Literal};
 use logmesh_base::segment::{SegmentId, Window};
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
-use logmesh_store::{Append, Commit, Compression, ScanRequest, Settings, Store};
+use logmesh_store::{Append, Commit, ScanRequest, Settings, Store};
 
 use crate::logs::Dice;
 
@@ -47,41 +46,24 @@ fn main() {
     let sizes = (bytes, seal_bytes);
     // Timestamps with milliseconds, as parsed from log lines, and with nanoseconds, which hardly compress.
     for (unit, nanos) in [("ms", 1_000_000), ("ns", 1)] {
-        run(&format!("text {unit}"), sizes, Format::Searchable, (logs::text, nanos, 256 << 10));
-        run(&format!("json {unit}"), sizes, Format::Searchable, (logs::json, nanos, 256 << 10));
+        run(&format!("text {unit}"), sizes, (logs::text, nanos, 256 << 10));
+        run(&format!("json {unit}"), sizes, (logs::json, nanos, 256 << 10));
     }
     // Batches of a few lines, as on a node with little traffic.
-    run("text 2k", (bytes / 8, seal_bytes / 8), Format::Searchable, (logs::text, 1_000_000, 2 << 10));
-    for (name, compression) in [("zstd", Compression::Zstd), ("lz4", Compression::Lz4)] {
-        run(&format!("text {name}"), sizes, Format::Previous(compression), (logs::text, 1_000_000, 256 << 10));
-        run(&format!("json {name}"), sizes, Format::Previous(compression), (logs::json, 1_000_000, 256 << 10));
-    }
-}
-
-/// How records are sealed.
-#[derive(Clone, Copy)]
-enum Format {
-    /// In searchable blocks.
-    Searchable,
-    /// As in release d39dcb6.
-    Previous(Compression),
+    run("text 2k", (bytes / 8, seal_bytes / 8), (logs::text, 1_000_000, 2 << 10));
 }
 
 /// The line generator, the unit of timestamps in nanoseconds, and the size of a batch.
 type Kind = (fn(&mut Dice, u64, u64) -> String, i64, usize);
 
-fn run(name: &str, (bytes, seal_bytes): (u64, u64), format: Format, kind: Kind) {
+fn run(name: &str, (bytes, seal_bytes): (u64, u64), kind: Kind) {
     let chunks = generate(bytes, kind);
     let lines: u64 = chunks.iter().map(|chunk| chunk.lines_bytes).sum();
     let records: u64 = chunks.iter().map(|chunk| chunk.records).sum();
     let directory =
         tempfile::tempdir_in(std::env::var("BENCH_DIR").unwrap_or("/var/tmp".to_owned())).expect("a directory");
-    let compression = if let Format::Previous(compression) = format { compression } else { Compression::Zstd };
-    let settings = Settings { disk_reserve_bytes: 0, compression, ..Settings::default() };
+    let settings = Settings { disk_reserve_bytes: 0, ..Settings::default() };
     let (store, _) = Store::open(&directory.path().join("store"), settings).expect("a store opens");
-    if let Format::Previous(_) = format {
-        store.lower_format(DiskFormat::Two).expect("the format changes");
-    }
     let (cpu, wall, written) = (cpu_seconds(), Instant::now(), written_bytes());
     ingest(&store, chunks, seal_bytes);
     let (cpu, wall) = (cpu_seconds() - cpu, wall.elapsed().as_secs_f64());

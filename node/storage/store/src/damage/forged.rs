@@ -1,19 +1,19 @@
-//! Fills stores with small extents as release 0.2.0 seals them, but without the tail and with one fsync for many.
+//! Fills stores with small extents, without the tail and with one fsync for many.
 
 use logmesh_base::batch::Batch;
-use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::ExtentId;
 use rocksdb::WriteBatch;
 
 use crate::batch::Packed;
 use crate::error::WriteError;
-use crate::extent::{BlockFormat, Sealed};
+use crate::extent::Sealed;
 use crate::keys::{Family, Home, Place, extent_key};
+use crate::known_extents::Change;
 use crate::ledger::encode_entries;
 use crate::settings::Settings;
 use crate::store::Store;
 
-/// A valid extent of format 6, with its ledger entries.
+/// A valid extent, with its ledger entries.
 pub struct Forged {
     sealed: Sealed,
     ledger: Vec<u8>,
@@ -25,14 +25,13 @@ impl Forged {
         let packed = (id.from..id.to).zip(batches).map(|(seq, batch)| Packed::from_canonical(id.segment, seq, batch));
         let entries = Vec::from_iter(packed.map(|packed| packed.expect("the batch is valid").entry));
         let decoded = Vec::from_iter(batches.iter().map(|batch| Batch::decode(batch).expect("the batch is valid")));
-        let format = BlockFormat::Searchable { block_bytes: Settings::default().block_bytes, format: DiskFormat::Six };
-        let sealed = Sealed::encode(id, &decoded, &entries, format).expect("valid batches can be sealed");
+        let sealed = Sealed::encode(id, &decoded, &entries, Settings::default().block_bytes)
+            .expect("valid batches can be sealed");
         Self { sealed, ledger: encode_entries(&entries) }
     }
 
-    /// Writes extents of segments that the store does not have. It must be opened again before it reads them.
+    /// Writes extents of segments that the store does not have.
     pub fn write(store: &Store, extents: &[Self]) -> Result<(), WriteError> {
-        assert_eq!(store.format(), DiskFormat::Six);
         let db = store.db();
         let mut batch = WriteBatch::default();
         for Self { sealed, ledger } in extents {
@@ -41,6 +40,7 @@ impl Forged {
             batch.put_cf(db.family(Family::Ledger), extent_key(&place.id), ledger);
             batch.put_cf(db.family(Family::Extents), extent_key(&place.id), sealed.header_value(&place));
         }
-        db.write(batch)
+        let (_changing, segments) = (db.changing.lock(), extents.iter().map(|it| it.sealed.header.id.segment));
+        db.write_segments(Change::Rewrite, segments, &|| WriteBatch::from_data(batch.data()))
     }
 }

@@ -133,7 +133,7 @@ impl Search<'_> {
         for (start, (pieces, files)) in std::mem::take(&mut self.pieces) {
             let (form, mut is_known) = (if start[0] == 0xff { Form::PackedBlock } else { Form::Block }, false);
             for header in headers.iter().filter(|header| memmem::find(&start, &extent_key(&header.id)).is_some()) {
-                let most = header.layout().pieces_max;
+                let most = header.layout.pieces_max();
                 for (at, part) in header.parts().enumerate() {
                     let bytes: Vec<u8> =
                         pieces.range(at * most..(at + 1) * most).flat_map(|(_, piece)| piece).copied().collect();

@@ -72,7 +72,6 @@ struct Pass<'a> {
 /// A block that overlaps with another one.
 struct Suspect {
     place: Place,
-    layout: Layout,
     /// The index and the size of its part.
     part: (usize, usize),
     row_count: usize,
@@ -136,12 +135,10 @@ impl Pass<'_> {
             if shared.is_empty() {
                 continue;
             }
-            let (place, layout, part) =
-                (filed.place, filed.header.layout(), (at + 1, entry.part.stored_bytes as usize));
+            let (place, part) = (filed.place, (at + 1, entry.part.stored_bytes as usize));
             let (row_count, stream_starts, before) = (entry.row_count(), entry.stream_starts(), self.entries.len());
-            let rows_left = self.rows_left.checked_sub(row_count as u64).filter(|_| filed.header.is_searchable());
-            *self.rows_left = rows_left.ok_or(Failure::Unread)?;
-            let suspect = Suspect { place, layout, part, row_count, stream_starts, tenant, streams };
+            *self.rows_left = self.rows_left.checked_sub(row_count as u64).ok_or(Failure::Unread)?;
+            let suspect = Suspect { place, part, row_count, stream_starts, tenant, streams };
             let (times, lengths) = self.read(&suspect, |it| Ok((it.timestamps()?, it.lengths(&RowSet::All)?)))?;
             for (stream, rows) in shared {
                 let hash =
@@ -164,7 +161,7 @@ impl Pass<'_> {
     }
 
     fn read<T>(&self, block: &Suspect, read: impl Fn(&Block<'_>) -> Result<T, BlockError>) -> Result<T, Failure> {
-        let part = StoredPart::at(self.builder.view, block.place, block.layout, block.part);
+        let part = StoredPart::at(self.builder.view, block.place, Layout::Present, block.part);
         Block::open(&part, block.row_count, &block.stream_starts).and_then(|it| read(&it)).map_err(|_| Failure::Unread)
     }
 }

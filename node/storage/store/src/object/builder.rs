@@ -47,7 +47,7 @@ impl Builder {
         Self::default()
     }
 
-    /// With `is_indexing`, a large object gets an index of its ids. Releases before format 7 cannot read such an object.
+    /// With `is_indexing`, a large object gets an index of its ids.
     pub fn indexing(self, is_indexing: bool) -> Self {
         Self { is_indexing, ..self }
     }

@@ -1,8 +1,7 @@
 //! An extent outside a store, with its ledger entries.
 
 use bytes::Bytes;
-use logmesh_base::batch::{Covers, id_of};
-use logmesh_base::format::DiskFormat;
+use logmesh_base::batch::Covers;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
@@ -11,7 +10,7 @@ use logmesh_base::time::Timestamp;
 use crate::batch::Packed;
 use crate::batch::blank::{Blanks, erase_and_blank};
 use crate::columns::Decoder;
-use crate::extent::{BlockFormat, Sealed, encode_checked, hash_of_ids, split};
+use crate::extent::{Sealed, encode_checked, hash_of_ids, split};
 use crate::header::Header;
 use crate::notes;
 use crate::object::ObjectError;
@@ -31,8 +30,6 @@ pub struct ExtentCopy {
 /// The contents of an extent, as far as its header tells them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// The oldest format of a store that can contain the extent.
-    pub format: DiskFormat,
     /// The tenants of its batches.
     pub tenants: Vec<String>,
     /// The number of records.
@@ -66,7 +63,7 @@ impl ExtentCopy {
         let id = ExtentId { segment, from, to: to.filter(|to| *to > from).ok_or(ObjectError::Damaged)? };
         let entry = |(seq, batch): (u32, &Vec<u8>)| Packed::from_canonical(segment, seq, batch).map(|it| it.entry);
         let ledger = (from..id.to).zip(&batches).map(entry).collect::<Result<_, _>>();
-        Self::encode(present_format(), id, batches, ledger.map_err(|_| ObjectError::Damaged)?)
+        Self::encode(Settings::default().block_bytes, id, batches, ledger.map_err(|_| ObjectError::Damaged)?)
     }
 
     /// Returns the size of the batches in canonical form.
@@ -80,7 +77,6 @@ impl ExtentCopy {
         let notes = notes::decode(&header).map_err(|_| ObjectError::Damaged)?;
         Ok(Summary {
             accepted: notes.iter().map(|notes| notes.accepted).min().flatten(),
-            format: header.format,
             records: header.blocks.iter().map(|block| block.row_count() as u64).sum(),
             lines_bytes: header.blocks.iter().map(|block| u64::from(block.lines_bytes)).sum(),
             first: Timestamp::from_nanos(header.first),
@@ -91,12 +87,7 @@ impl ExtentCopy {
 
     /// Rebuilds the notes and the canonical bytes of each batch, and verifies them against its id.
     pub fn batches(&self) -> Result<Vec<Vec<u8>>, ObjectError> {
-        let mut batches = Vec::with_capacity(self.ledger.len());
-        self.open()?.open()?.rebuild(&|_| true, &mut |seq, batch| {
-            let id = self.ledger[(seq - self.id.from) as usize].id;
-            batches.extend(batch.filter(|batch| id_of(batch) == Some(id)));
-        })?;
-        if batches.len() == self.ledger.len() { Ok(batches) } else { Err(ObjectError::Damaged) }
+        self.open()?.batches(&self.ledger).ok_or(ObjectError::Damaged)
     }
 
     /// Returns the extent without the covered records and the blanked texts, in the present format, or `None` if it has neither.
@@ -112,7 +103,7 @@ impl ExtentCopy {
 
     /// Seals batches that match `ledger`.
     pub(crate) fn encode(
-        format: BlockFormat,
+        block_bytes: usize,
         id: ExtentId,
         batches: Vec<Vec<u8>>,
         ledger: Vec<LedgerEntry>,
@@ -120,7 +111,7 @@ impl ExtentCopy {
         if batches.iter().map(|batch| batch.len() as u64).sum::<u64>() > EXTENT_RAW_BYTES_MAX {
             return Err(ObjectError::TooLarge);
         }
-        let sealed = encode_checked(format, &id, batches, &ledger).map_err(|_| ObjectError::Damaged)?;
+        let sealed = encode_checked(block_bytes, &id, batches, &ledger).map_err(|_| ObjectError::Damaged)?;
         Ok(Self { id, bytes: sealed.to_bytes(), ledger })
     }
 
@@ -133,8 +124,4 @@ impl ExtentCopy {
             && batch_ids.is_none_or(|hash| hash == hash_of_ids(&self.ledger));
         if agrees { Ok(sealed) } else { Err(ObjectError::Damaged) }
     }
-}
-
-fn present_format() -> BlockFormat {
-    BlockFormat::Searchable { block_bytes: Settings::default().block_bytes, format: DiskFormat::OF_EXTENTS }
 }

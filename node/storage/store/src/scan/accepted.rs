@@ -17,12 +17,12 @@ use crate::columns::Decoder;
 use crate::cores::on_core;
 use crate::db::View;
 use crate::error::ReadError;
-use crate::header::Header;
+use crate::header::{BlockEntry, Header};
 use crate::notes;
 use crate::row_order::RowOrder;
 use crate::scan::filter::LineFilter;
 use crate::scan::outcome::{Batches, Findings};
-use crate::scan::plan::{Planner, Source, Unit, ordered};
+use crate::scan::plan::{Chosen, Planner, Source, Unit, ordered};
 use crate::scan::read::Reader;
 use crate::scan::{ScanCaches, ScanOutcome, ScanRequest};
 
@@ -160,7 +160,11 @@ impl Scan<'_, '_> {
                         self.leave(segment, &seqs, &[(mark, taken)]);
                     }
                 }
-                Source::Rebuilt(..) => unreachable!("the plan has only whole extents"),
+                Source::Rebuilt(chosen, _) => {
+                    let mark = self.mark(unit, segment, seqs, &[]);
+                    let wanted = Unit::new(unit.first, unit.last, Source::Rebuilt(chosen.clone(), seqs.clone()));
+                    marks.push((mark, self.take(mark, |scan| scan.read_untimed(&wanted))));
+                }
             }
         }
         self.leave(segment, seqs, &marks);
@@ -217,7 +221,16 @@ impl Scan<'_, '_> {
         Some((rows, accepted))
     }
 
-    /// Returns the rows of a block that belong to the batches `seqs`. A block of format 2 returns those of all batches.
+    /// Returns the rows of batches whose blocks cannot be searched. Such an extent has no notes.
+    fn read_untimed(&mut self, unit: &Unit) -> Option<Accepted> {
+        let (read, found) = self.reader.read(unit);
+        self.findings.add(found);
+        let rows = read?.rows;
+        let accepted = vec![None; rows.len()];
+        Some((rows, accepted))
+    }
+
+    /// Returns the rows of a block that belong to the batches `seqs`.
     fn read_block(&mut self, unit: &Unit, (listed, at): (&Listed, usize), seqs: &SeqSet) -> Option<Accepted> {
         let (header, entry) = (&listed.filed.header, &listed.filed.header.blocks[at]);
         if let Err(error) = self.read_order(&header.id, entry.tenant) {
@@ -338,20 +351,23 @@ fn seqs_of(view: &View<'_>, unit: &Unit) -> SeqSet {
 /// other streams.
 fn estimate(view: &View<'_>, reader: &Reader<'_>, unit: &Unit) -> Option<u64> {
     match &unit.source {
-        Source::Block(chosen, at) => {
-            let entry = &chosen.listed.filed.header.blocks[*at];
-            let matching = chosen.matching(entry).zip(&entry.stream_rows).filter(|(labels, _)| labels.is_some());
-            let line_bytes = u64::from(entry.lines_bytes) / entry.row_count().max(1) as u64;
-            Some(matching.map(|(_, rows)| u64::from(*rows)).sum::<u64>() * (line_bytes + ROW_BYTES).next_power_of_two())
-        }
+        Source::Block(chosen, at) => Some(estimate_block(chosen, &chosen.header().blocks[*at])),
         Source::Tail(segment, batches) => {
             let selected =
                 batches.iter().filter(|(seq, entry)| may_be(view, segment, (*seq, entry), |it| reader.selects(it)));
             let sizes = selected.map(|(_, entry)| u64::from(entry.raw_bytes) + ROW_BYTES);
             sizes.reduce(u64::saturating_add).map(u64::next_power_of_two)
         }
-        Source::Rebuilt(..) => Some(0),
+        Source::Rebuilt(chosen, _) => {
+            Some(chosen.blocks().map(|(_, entry)| estimate_block(chosen, entry)).sum::<u64>() / chosen.listed.passes)
+        }
     }
+}
+
+fn estimate_block(chosen: &Chosen, entry: &BlockEntry) -> u64 {
+    let matching = chosen.matching(entry).zip(&entry.stream_rows).filter(|(labels, _)| labels.is_some());
+    let line_bytes = u64::from(entry.lines_bytes) / entry.row_count().max(1) as u64;
+    matching.map(|(_, rows)| u64::from(*rows)).sum::<u64>() * (line_bytes + ROW_BYTES).next_power_of_two()
 }
 
 /// The number of taken rows of a block or a batch that has no further ones.

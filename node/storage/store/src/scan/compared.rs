@@ -18,9 +18,8 @@ impl Planner<'_> {
         }
         let place = |unit: &Unit| {
             let segment = match &unit.source {
-                Source::Block(chosen, _) => chosen.listed.filed.header.id.segment,
+                Source::Block(chosen, _) | Source::Rebuilt(chosen, _) => chosen.header().id.segment,
                 Source::Tail(segment, _) => *segment,
-                Source::Rebuilt(id, _) => id.segment,
             };
             (segment, Period::hour(segment.window).ticks(Times { first: unit.first, last: unit.last }))
         };

@@ -1,6 +1,6 @@
 //! Finds the rows of a block that are equal to an earlier row of it.
 //!
-//! The header lists the rows that repeat the stream, time and line of another, in format 6 only if their metadata is similar.
+//! The header lists the rows that repeat the stream, time and line of another.
 //! Its tallies and the value counts leave these rows out. A row whose metadata differs can be another entry, so the list only
 //! names candidates.
 

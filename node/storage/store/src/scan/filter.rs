@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use logmesh_base::rows::{AutomatonSource, LineCheck, LinePattern, LineTest, Literal, is_searched};
 use logmesh_base::varint::take_bytes;
-use logmesh_blocks::{Block, BlockError, Filter, Needle, RowSet};
+use logmesh_blocks::{Block, BlockError, Needle, RowSet};
 use memchr::memmem::Finder;
 
 /// The compiled line tests of a scan. A line passes if it passes all of them.
@@ -53,15 +53,6 @@ impl<'a> LineFilter<'a> {
     pub(crate) fn passes(&self, line: &[u8], metadata: &[u8]) -> bool {
         let matches = |test: &Test<'_>| test.matches(line) || (test.in_metadata && test.matches_metadata(metadata));
         self.0.iter().all(|test| matches(test) != test.negative)
-    }
-
-    /// Whether a line of a block with this filter may pass. If this is false, none does.
-    pub(crate) fn may_pass(&self, filter: &Filter<'_>) -> bool {
-        let may_match = |pattern: &Pattern<'_>| {
-            pattern.literals.is_empty() || pattern.literals.iter().any(|text| filter.may_contain(&text.needle))
-        };
-        // The filter does not cover metadata.
-        self.0.iter().filter(|test| !test.negative && !test.in_metadata).all(|test| test.patterns.iter().any(may_match))
     }
 
     /// Returns the rows of `rows` whose lines pass. Only the rows `escaped` may have escaped letters.

@@ -203,7 +203,7 @@ pub(super) fn visible_rows(request: &ScanRequest<'_>, rows: Rows) -> Option<Rows
 impl Search<'_> {
     /// Returns the time of one row of each matching stream in the range, if the header tells it and no row is deleted.
     pub(super) fn one_of_each(&self) -> Option<Rows> {
-        self.entry.spans.as_ref().filter(|_| self.hidden.is_none_or(|hidden| hidden.0.is_empty()))?;
+        self.hidden.is_none_or(|hidden| hidden.0.is_empty()).then_some(())?;
         let (mut rows, range) = (Rows::default(), self.request.range);
         for (stream, _) in self.matching_streams() {
             let span = self.entry.span(stream);

@@ -86,8 +86,8 @@ impl Search<'_> {
     /// Returns the selected rows that can be within the limit. `timestamps` has their times, and loses those of the others.
     pub(super) fn within_limit(&self, selected: RowSet, timestamps: &mut Vec<i64>, picking: &dyn Picking) -> RowSet {
         let selected = self.at_times(selected, timestamps, self.request.needed_times());
-        // A result may lack the repeated rows. Without spans, their number is unknown.
-        let Some(limit) = picking.limit().filter(|_| self.entry.spans.is_some()) else { return selected };
+        // A result may lack the repeated rows.
+        let Some(limit) = picking.limit() else { return selected };
         let limit = limit + self.entry.repeated.len();
         if timestamps.len() <= limit {
             return selected;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, RangeInclusive};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Instant;
 
 use logmesh_base::ledger::LedgerEntry;
@@ -16,7 +16,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::catalog::{ByStream, Contents, Listed, Times, address};
 use crate::contents::Narrowed;
 use crate::db::View;
-use crate::header::BlockEntry;
+use crate::header::{BlockEntry, Header};
 use crate::scan::filter::LineFilter;
 use crate::scan::hidden::Unerased;
 use crate::scan::in_order::{Pace, in_order};
@@ -63,7 +63,7 @@ struct Round<'a> {
     /// The segments that are not planned yet.
     rest: &'a [SegmentId],
     units_min: usize,
-    /// Whether the scan counts the entries of units without spans. It then keeps a key for each one until the round ends.
+    /// Whether the scan counts the entries of other units than blocks. It then keeps a key for each one until the round ends.
     compares_all: bool,
     is_done: bool,
 }
@@ -72,7 +72,7 @@ impl Round<'_> {
     /// Notes that the next segment is planned. Its units follow the first `units_before`.
     fn end_segment(&mut self, planner: &Planner<'_>, units_before: usize) {
         let (units, request) = (&self.plan.units, planner.request);
-        self.compares_all |= request.counting.is_some() && !units[units_before..].iter().all(Unit::has_spans);
+        self.compares_all |= request.counting.is_some() && !units[units_before..].iter().all(Unit::is_block);
         let is_apart = |next: &SegmentId| next.window != self.rest[0].window || planner.times.read().contains_key(next);
         let may_end = self.rest.get(1).is_none_or(is_apart);
         self.rest = &self.rest[1..];
@@ -168,7 +168,7 @@ impl<'a> Planner<'a> {
         true
     }
 
-    /// Removes the blocks whose index or filter shows that none of their entries passes.
+    /// Removes the blocks whose index shows that none of their entries passes.
     pub(crate) fn skip_blocks(&self, units: &mut Vec<Unit>, findings: &mut Findings) {
         if self.skipper.is_empty() {
             return;
@@ -182,12 +182,7 @@ impl<'a> Planner<'a> {
         blocks.sort_unstable_by_key(|(chosen, ..)| Arc::as_ptr(chosen));
         let extents: Vec<_> = blocks.chunk_by(|(one, ..), (other, ..)| Arc::ptr_eq(one, other)).collect();
         let of_extent = |blocks: &&[(&Arc<Chosen>, usize, usize)]| {
-            self.skipper.verdicts(
-                self.view,
-                self.filter,
-                blocks[0].0,
-                &Vec::from_iter(blocks.iter().map(|(_, at, _)| *at)),
-            )
+            self.skipper.verdicts(self.view, blocks[0].0, &Vec::from_iter(blocks.iter().map(|(_, at, _)| *at)))
         };
         let (mut verdicts, mut blocks) = (vec![Verdict::Read; units.len()], blocks.iter());
         let work = |extents: &&[_]| extents.iter().flat_map(of_extent).collect();
@@ -246,7 +241,7 @@ impl<'a> Planner<'a> {
             .divide(segment, &contents.tail, self.view.db.settings.block_bytes as u64)
             .into_iter();
         plan.units.extend(tail.map(|batches| Unit::new(first, last, Source::Tail(*segment, batches))));
-        contents.headers.into_iter().for_each(|listed| self.plan_extent(listed, &mut plan));
+        contents.headers.into_iter().for_each(|listed| self.plan_extent(listed, None, &mut plan));
         findings.damaged.add(segment, &contents.damaged);
         findings.add(plan.findings);
         plan.units
@@ -269,20 +264,16 @@ impl<'a> Planner<'a> {
         for listed in headers {
             let id = listed.filed.header.id;
             match self.view.wanted(&id, only) {
-                wanted if wanted == id.seqs() => self.plan_extent(listed, plan),
-                wanted if wanted.is_empty() || listed.tenant(self.request.tenant).is_none() => {}
-                wanted => {
-                    let step = id.seqs().len().div_ceil(listed.passes) as usize;
-                    let unit =
-                        |seqs: &[u32]| Unit::new(first, last, Source::Rebuilt(id, seqs.iter().copied().collect()));
-                    plan.units.extend(Vec::from_iter(wanted.iter()).chunks(step).map(unit));
-                }
+                wanted if wanted == id.seqs() => self.plan_extent(listed, None, plan),
+                wanted if wanted.is_empty() => {}
+                wanted => self.plan_extent(listed, Some(wanted), plan),
             }
         }
     }
 
-    /// Adds the blocks of an extent that may have matching rows.
-    fn plan_extent(&self, listed: Arc<Listed>, plan: &mut Plan) {
+    /// Adds the blocks of an extent that may have matching rows. Adds its batches instead if only `some` are wanted, or if its
+    /// blocks cannot be searched.
+    fn plan_extent(&self, listed: Arc<Listed>, some: Option<SeqSet>, plan: &mut Plan) {
         let Some(tenant) = listed.tenant(self.request.tenant) else { return };
         let directory = &listed.directories[tenant];
         let candidates = directory.candidates(self.request.required);
@@ -303,14 +294,28 @@ impl<'a> Planner<'a> {
         });
         let is_small = known.len() <= KNOWN_STREAMS.max(2 * directory.streams.len());
         self.known.lock().extend(is_small.then_some(known));
-        let chosen = Arc::new(Chosen { listed, matches, matched, may_pass: OnceLock::new() });
-        let blocks = chosen.listed.filed.header.blocks.iter().enumerate();
-        for (at, block) in blocks.filter(|(_, block)| block.tenant as usize == tenant) {
+        let chosen = Arc::new(Chosen { listed, tenant, matches, matched });
+        let header = chosen.header();
+        if let Some(seqs) = some.or_else(|| (!header.is_searchable()).then(|| self.view.wanted(&header.id, None))) {
+            return self.plan_batches(&chosen, &seqs, plan);
+        }
+        for (at, block) in chosen.blocks() {
             match chosen.times(block, &self.request.range).filter(|times| self.needs_any(*times)) {
                 Some((first, last)) => plan.units.push(Unit::new(first, last, Source::Block(Arc::clone(&chosen), at))),
                 None => plan.findings.add_unselected(chosen.matched_in(block).next().is_some()),
             }
         }
+    }
+
+    /// Adds batches of an extent that may have matching rows, as many in each unit as one pass rebuilds.
+    fn plan_batches(&self, chosen: &Arc<Chosen>, seqs: &SeqSet, plan: &mut Plan) {
+        let times = chosen.blocks().filter_map(|(_, block)| chosen.times(block, &self.request.range)).reduce(hull);
+        let Some((first, last)) = times.filter(|times| self.needs_any(*times)) else {
+            return chosen.blocks().for_each(|(_, it)| plan.findings.add_unselected(chosen.matched_in(it).count() > 0));
+        };
+        let step = chosen.header().id.seqs().len().div_ceil(chosen.listed.passes) as usize;
+        let source = |seqs: &[u32]| Source::Rebuilt(Arc::clone(chosen), seqs.iter().copied().collect());
+        plan.units.extend(Vec::from_iter(seqs.iter()).chunks(step).map(|seqs| Unit::new(first, last, source(seqs))));
     }
 }
 
@@ -359,9 +364,9 @@ impl Unit {
         }
     }
 
-    /// Whether the times of each stream are known before the unit is read.
-    pub(crate) fn has_spans(&self) -> bool {
-        matches!(&self.source, Source::Block(chosen, at) if chosen.listed.filed.header.blocks[*at].spans.is_some())
+    /// Whether the unit is a block. Only then are the times of each stream known before it is read.
+    pub(crate) fn is_block(&self) -> bool {
+        matches!(self.source, Source::Block(..))
     }
 }
 
@@ -387,21 +392,30 @@ pub(crate) enum Source {
     /// Batches of the tail.
     Tail(SegmentId, Vec<(u32, LedgerEntry)>),
     /// Some batches of an extent, which must be rebuilt.
-    Rebuilt(ExtentId, SeqSet),
+    Rebuilt(Arc<Chosen>, SeqSet),
 }
 
 /// An extent with matching rows.
 pub(crate) struct Chosen {
     pub(crate) listed: Arc<Listed>,
+    /// The index of the tenant in the header.
+    tenant: usize,
     /// Whether each stream of the tenant matches.
     matches: Vec<bool>,
     /// The indexes of the matching streams, in ascending order.
     matched: Vec<u32>,
-    /// Whether each block may have lines that pass the line tests, if the extent has no index.
-    pub(super) may_pass: OnceLock<Vec<bool>>,
 }
 
 impl Chosen {
+    pub(crate) fn header(&self) -> &Header {
+        &self.listed.filed.header
+    }
+
+    /// Returns the blocks of the tenant with their indexes.
+    pub(crate) fn blocks(&self) -> impl Iterator<Item = (usize, &BlockEntry)> {
+        self.header().blocks.iter().enumerate().filter(|(_, block)| block.tenant as usize == self.tenant)
+    }
+
     /// Returns the labels of each stream of a block, or `None` if it does not match.
     pub(crate) fn matching(&self, block: &BlockEntry) -> impl Iterator<Item = Option<&Arc<Labels>>> {
         let streams = self.listed.streams(block).iter().zip(&self.matches[block.streams()]);
@@ -421,8 +435,12 @@ impl Chosen {
             .map(|at| block.span(at))
             .map(|span| (span.first, span.last))
             .filter(|(first, last)| range.overlaps(Timestamp::from_nanos(*first), Timestamp::from_nanos(*last)))
-            .reduce(|all, (first, last)| (all.0.min(first), all.1.max(last)))
+            .reduce(hull)
     }
+}
+
+fn hull(one: (i64, i64), other: (i64, i64)) -> (i64, i64) {
+    (one.0.min(other.0), one.1.max(other.1))
 }
 
 /// Returns the segments that may have records in `range`, in the order in which their windows are read.

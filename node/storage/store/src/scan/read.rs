@@ -23,7 +23,7 @@ use crate::scan::repeats::{Keys, Read};
 use crate::scan::search::Search;
 use crate::scan::select::{Stretch, select, within};
 use crate::scan::sieve::Sieve;
-use crate::scan::{ScanDetails, ScanRequest, old};
+use crate::scan::{ScanDetails, ScanRequest};
 use crate::sort_rows::Row;
 use crate::tail_run::{TailEntry, TailRun, TenantRun};
 
@@ -51,7 +51,7 @@ impl<'a> Reader<'a> {
         let mut findings = Findings::default();
         let read = match &unit.source {
             Source::Tail(segment, batches) => self.read_tail(segment, batches, &mut findings),
-            Source::Rebuilt(id, seqs) => self.read_rebuilt(id, seqs, &mut findings),
+            Source::Rebuilt(chosen, seqs) => self.read_rebuilt(&chosen.header().id, seqs, &mut findings),
             Source::Block(chosen, at) => match self.read_block((chosen, *at), &unit.shared, &mut findings) {
                 Ok(rows) => rows,
                 Err(error) => {
@@ -89,28 +89,16 @@ impl<'a> Reader<'a> {
         shared: &[Shared],
         Findings { outcome, details, .. }: &mut Findings,
     ) -> Result<Option<Read>, ReadError> {
-        let header = &chosen.listed.filed.header;
-        let entry = &header.blocks[at];
+        let entry = &chosen.header().blocks[at];
         let (has_bound, is_needed) = ((self.request.bound)().is_some(), self.request.needed_times());
         let has_needed = |at: usize| !has_bound || is_needed(entry.span(at).first) || is_needed(entry.span(at).last);
         let matching = chosen.matching(entry).enumerate().map(|(stream, labels)| labels.filter(|_| has_needed(stream)));
         let matching = &Vec::from_iter(matching);
-        let search = Search { request: self.request, filter: self.filter, entry, matching, shared, hidden: None };
-        if !header.is_searchable() {
-            let bytes = self.view.part(&chosen.listed.filed, at + 1)?.ok_or(ReadError::Damaged)?;
-            return Ok(old::read(&search, &bytes, outcome)?.and_then(|rows| self.visible_with_keys(rows)));
-        }
         let part = StoredPart::block(self.view, &chosen.listed, at);
-        // Without spans, other blocks may contain any row, so the keys of all rows are needed.
-        let needs_keys = self.request.counting.is_some() && entry.spans.is_none();
-        let with_text = ScanRequest { lines: LineText::Lines, counting: None, ..self.request.clone() };
-        let request = if needs_keys { &with_text } else { self.request };
         let hidden = self.planner.hidden((&chosen.listed, at), details)?;
-        let read = Search { request, hidden: hidden.as_deref(), ..search }.read(
-            &part,
-            &self.keys,
-            &mut outcome.rows_scanned,
-        )?;
+        let (request, filter, hidden) = (self.request, self.filter, hidden.as_deref());
+        let search = Search { request, filter, entry, matching, shared, hidden };
+        let read = search.read(&part, &self.keys, &mut outcome.rows_scanned)?;
         let (bytes, read_bytes, columns) = part.into_usage();
         details.add(ScanDetails {
             block_bytes: bytes as u64,
@@ -120,7 +108,7 @@ impl<'a> Reader<'a> {
         });
         outcome.blocks_read += 1;
         outcome.bytes_scanned += u64::from(entry.lines_bytes);
-        Ok(if needs_keys { read.map(|read| self.with_keys(read.rows)) } else { read })
+        Ok(read)
     }
 
     fn read_tail(&self, segment: &SegmentId, batches: &[TailEntry], findings: &mut Findings) -> Option<Read> {

@@ -53,7 +53,7 @@ impl Search<'_> {
     fn search(&self, block: &Block<'_>, keys: &Keys, tested: &mut u64) -> Result<Read, BlockError> {
         let selected = self.rows_in_range(block)?;
         *tested += selected.len(self.entry.row_count()) as u64;
-        let escaped = crate::escaped_rows::of(self.entry, block);
+        let escaped = crate::escaped_rows::of(self.entry);
         let mut selected = self.filter.select(block, self.entry.row_count(), selected, &escaped)?;
         if let Some(picking) = self.picking() {
             selected = self.passing(block, selected, picking)?;

@@ -1,15 +1,13 @@
-//! Decides from the index or the filters of an extent which of its blocks a scan need not read.
+//! Decides from the index of an extent which of its blocks a scan need not read.
 
 use logmesh_base::condition::Condition;
 use logmesh_base::rows::{LinePattern, LineTest};
-use logmesh_blocks::{Filter, Index, Indexed, Probe};
+use logmesh_blocks::{Index, Indexed, Probe};
 
-use crate::catalog::{Kept, Listed};
+use crate::catalog::Listed;
 use crate::db::View;
-use crate::header::{BlockEntry, IndexSize};
 use crate::index::IndexReader;
 use crate::scan::ScanRequest;
-use crate::scan::filter::LineFilter;
 use crate::scan::plan::Chosen;
 
 /// The conditions of a scan, compiled for indexes.
@@ -46,19 +44,9 @@ impl Skipper {
         self.text.is_none() && self.fields.is_none()
     }
 
-    /// Returns the verdict for each of these blocks of an extent. Without a readable index or filter, a block is read.
-    pub(crate) fn verdicts(
-        &self,
-        view: &View<'_>,
-        filter: &LineFilter<'_>,
-        chosen: &Chosen,
-        blocks: &[usize],
-    ) -> Vec<Verdict> {
+    /// Returns the verdict for each of these blocks of an extent. Without a readable index, a block is read.
+    pub(crate) fn verdicts(&self, view: &View<'_>, chosen: &Chosen, blocks: &[usize]) -> Vec<Verdict> {
         let header = &chosen.listed.filed.header;
-        if IndexSize::of(header).is_none() {
-            let passing = chosen.may_pass.get_or_init(|| passing_filters(view, &chosen.listed, filter));
-            return blocks.iter().map(|at| if passing[*at] { Verdict::Read } else { Verdict::LacksText }).collect();
-        }
         let has_label = |at: usize, name: &str, wanted: Option<&str>| {
             let block = &header.blocks[at];
             let mut values = chosen.matching(block).flatten().filter_map(|labels| labels.value(name));
@@ -109,31 +97,4 @@ fn condition_of(test: &LineTest<'_>) -> Condition {
         None => Condition::any(pattern.literals.iter().map(|literal| Condition::Text(literal.text.clone()))),
     };
     Condition::any(test.patterns.iter().map(of_pattern))
-}
-
-/// Returns for each block of an extent without an index whether one of its lines may pass the line tests.
-fn passing_filters(view: &View<'_>, listed: &Listed, filter: &LineFilter<'_>) -> Vec<bool> {
-    let header = &listed.filed.header;
-    let all = || vec![true; header.blocks.len()];
-    if filter.is_empty() || !header.is_searchable() {
-        return all();
-    }
-    if let Some(bytes) = listed.filters.get() {
-        return passing_blocks(&header.blocks, bytes, filter);
-    }
-    let Ok(Some(bytes)) = view.part(&listed.filed, header.blocks.len() + 1) else { return all() };
-    view.catalog().keep(Kept::Other, &listed.filters, &bytes[..header.filter_bytes().min(bytes.len())]);
-    passing_blocks(&header.blocks, &bytes, filter)
-}
-
-/// Returns for each block whether one of its lines may pass the filter. `bytes` has the filters of all blocks.
-fn passing_blocks(blocks: &[BlockEntry], bytes: &[u8], filter: &LineFilter<'_>) -> Vec<bool> {
-    let mut start = 0;
-    let may_pass = |block: &BlockEntry| {
-        let end = start + block.filter_bytes as usize;
-        let filter_bytes = bytes.get(start..end).unwrap_or_default();
-        start = end;
-        Filter::open(filter_bytes).map_or(true, |summary| filter.may_pass(&summary))
-    };
-    blocks.iter().map(may_pass).collect()
 }

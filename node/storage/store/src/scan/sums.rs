@@ -75,7 +75,7 @@ impl<'a> Sums<'a> {
         let matching: Vec<_> = chosen.matching(entry).collect();
         let Planner { request, filter, .. } = planner;
         let search = Search { request, filter, entry, matching: &matching, shared: &unit.shared, hidden: None };
-        let counting = search.combining().filter(|_| unit.has_spans())?;
+        let counting = search.combining()?;
         if !search.are_streams_alike(counting) || !search.has_exact_counts() || search.needs_levels(counting)? {
             return None;
         }

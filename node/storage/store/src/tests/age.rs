@@ -10,7 +10,7 @@ use rocksdb::WaitForCompactOptions;
 
 use super::world::{ALWAYS, BatchRows, World, at, segment};
 use crate::keys::Family;
-use crate::{DiskFormat, Erasure, Settings};
+use crate::{Erasure, Settings};
 
 #[test]
 fn an_expiry_of_small_extents_rewrites_only_the_file_in_which_it_ends() {
@@ -122,9 +122,7 @@ fn a_purge_of_one_hour_rewrites_only_its_files() {
 }
 
 fn world(settings: Settings) -> World {
-    let world = World::with(Settings { disk_reserve_bytes: 0, pack_after: Duration::ZERO, ..settings });
-    world.store.raise_format(DiskFormat::PRESENT).unwrap();
-    world
+    World::with(Settings { disk_reserve_bytes: 0, pack_after: Duration::ZERO, ..settings })
 }
 
 fn in_hour(hour: u32, class: u8) -> SegmentId {

@@ -6,7 +6,6 @@ use std::thread;
 use std::time::Duration;
 
 use logmesh_base::condition::Condition;
-use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::ExtentId;
 use logmesh_base::selection::Required;
 use logmesh_base::seq_set::SeqSet;
@@ -20,7 +19,7 @@ use crate::{FreeSpace, Priority, ScanRequest, SealError, Settings, Verified};
 
 #[test]
 fn extents_are_coalesced_within_the_limit_also_after_a_restart() {
-    let world = filled(DiskFormat::Seven, 200);
+    let world = filled(200);
     let (frames, rows) = (world.frames(&segment(0), 0..7), all_rows(&world));
     assert_eq!(world.store.coalesce(), Ok(None), "the segment is not quiet");
     let world = world.reopen().0;
@@ -34,21 +33,21 @@ fn extents_are_coalesced_within_the_limit_also_after_a_restart() {
 }
 
 #[test]
-fn few_streams_an_older_format_a_tail_a_full_disk_and_damage_keep_the_extents() {
-    let [with_tail, mut full, damaged] = [(); 3].map(|()| filled(DiskFormat::Seven, 200));
+fn few_streams_a_tail_a_full_disk_and_damage_keep_the_extents() {
+    let [with_tail, mut full, damaged] = [(); 3].map(|()| filled(200));
     with_tail.append(&segment(0), 7, &[BatchRows::plain(0, 0, 1)]);
     full.store.summarize(Duration::ZERO).unwrap();
     (full.settings.free_space, full.settings.disk_reserve_bytes) = (FreeSpace::From(Arc::new(|| 0)), 1);
     flip(&damaged.store, Target::Block(damaged.store.extents(&segment(0)).unwrap()[1].id, 0), 30).unwrap();
-    let (few, old) = (filled(DiskFormat::Seven, 9), filled(DiskFormat::Six, 200));
-    for (world, waiting) in [(few, 0), (old, 0), (with_tail, 1), (full.reopen().0, 1), (damaged, 0)] {
+    let few = filled(9);
+    for (world, waiting) in [(few, 0), (with_tail, 1), (full.reopen().0, 1), (damaged, 0)] {
         assert_eq!((settle(&world).len(), world.store.stats().uncoalesced_segments), (7, waiting));
     }
 }
 
 #[test]
 fn a_backlog_of_many_streams_is_coalesced_by_its_first_seal() {
-    let world = with_backlog(filled(DiskFormat::Seven, 200), 200);
+    let world = with_backlog(filled(200), 200);
     let (frames, rows) = (world.frames(&segment(0), 0..14), all_rows(&world));
     assert_eq!([(7, 14), (10, 12), (11, 14)].map(|(from, reach)| seal_from(&world, from, reach)), [10, 11, 14]);
     let world = world.reopen().0;
@@ -57,24 +56,24 @@ fn a_backlog_of_many_streams_is_coalesced_by_its_first_seal() {
 }
 
 #[test]
-fn few_streams_an_older_format_and_too_little_memory_keep_a_seal_small() {
-    let mut busy = with_backlog(filled(DiskFormat::Seven, 200), 200);
+fn few_streams_and_too_little_memory_keep_a_seal_small() {
+    let mut busy = with_backlog(filled(200), 200);
     busy.settings.coalesced_at_once = 0;
-    let short_lines = filled(DiskFormat::Seven, 200);
+    let short_lines = filled(200);
     for seq in 7..14 {
         let rows = (0..1_000).map(|row| (0, at(row), Vec::new(), String::new()));
         short_lines.append(&segment(0), seq, &[BatchRows { tenant: "default", chunks: vec![rows.collect()] }]);
     }
-    let (few, old) = (filled(DiskFormat::Seven, 9), filled(DiskFormat::Six, 200));
-    let worlds = [with_backlog(few, 200), with_backlog(old, 200), busy.reopen().0, short_lines];
-    assert_eq!(worlds.map(|world| seal_from(&world, 7, 14)), [8; 4]);
+    let few = filled(9);
+    let worlds = [with_backlog(few, 200), busy.reopen().0, short_lines];
+    assert_eq!(worlds.map(|world| seal_from(&world, 7, 14)), [8; 3]);
 }
 
 #[test]
 fn erased_and_dropped_records_do_not_return() {
     let changes: [fn(&World); 2] = [|world| _ = erase(world, "of batch 1"), |world| world.drop_segment(&segment(0))];
     for (change, count) in changes.into_iter().zip([1_200, 0]) {
-        let world = filled(DiskFormat::Seven, 200);
+        let world = filled(200);
         let (write, sealed) = prepare(&world.store.db().view(), &segment(0)).unwrap().unwrap();
         change(&world);
         assert_eq!(write.write(world.store.db(), &sealed), Err(SealError::Changed));
@@ -85,7 +84,7 @@ fn erased_and_dropped_records_do_not_return() {
 
 #[test]
 fn a_purge_waits_for_the_seal_of_a_backlog() {
-    let (mut world, gate) = (with_backlog(filled(DiskFormat::Seven, 200), 200), Arc::new(Barrier::new(2)));
+    let (mut world, gate) = (with_backlog(filled(200), 200), Arc::new(Barrier::new(2)));
     // A seal asks for the free space when it has read its batches.
     let (stops, was_stopped) = (gate.clone(), AtomicBool::new(false));
     world.settings.free_space = FreeSpace::From(Arc::new(move || {
@@ -117,11 +116,11 @@ fn a_purge_waits_for_the_seal_of_a_backlog() {
 #[test]
 fn a_stream_is_read_from_slices_or_else_from_the_header() {
     for lacks_header in [true, false] {
-        let world = filled(DiskFormat::Seven, 200);
+        let world = filled(200);
         settle(&world);
         let (db, id) = (world.store.db(), world.store.extents(&segment(0)).unwrap()[0].id);
         let filed = db.view().extent(&id).unwrap();
-        let filters = filed.place.key((filed.header.blocks.len() + 1) * filed.header.layout().pieces_max);
+        let filters = filed.place.key((filed.header.blocks.len() + 1) * filed.header.layout.pieces_max());
         let (family, key) =
             if lacks_header { (Family::Extents, extent_key(&id).to_vec()) } else { (filed.place.family(), filters) };
         db.rocks.delete_cf(db.family(family), key).unwrap();
@@ -143,10 +142,9 @@ fn a_stream_is_read_from_slices_or_else_from_the_header() {
 }
 
 /// Returns a store with seven extents, each with a line of each stream. Three of 200 streams fit into one.
-fn filled(format: DiskFormat, streams: u8) -> World {
+fn filled(streams: u8) -> World {
     let sizes = Settings { block_bytes: 2_000, coalesced_bytes_max: 80_000, ..Settings::default() };
     let world = World::with(Settings { disk_reserve_bytes: 0, index_streams_min: 10, ..sizes });
-    world.store.raise_format(format).unwrap();
     for seq in 0..7 {
         append(&world, seq, streams);
         world.store.seal(&segment(0), seq..seq + 1).unwrap();

@@ -144,15 +144,6 @@ fn open_refuses_stores_in_use_and_other_directories() {
 }
 
 #[test]
-fn a_store_of_format_1_is_converted() {
-    let world = World::new();
-    let format = world.directory.path().join("store").join("FORMAT");
-    std::fs::write(&format, "logmesh store 1\n").unwrap();
-    let _world = world.reopen();
-    assert_eq!(std::fs::read_to_string(format).unwrap(), "logmesh store 2\n");
-}
-
-#[test]
 fn a_store_opens_without_a_valid_format_file() {
     let mut world = World::new();
     for content in [Some(&b"log\xff"[..]), Some(b""), None] {
@@ -162,7 +153,6 @@ fn a_store_opens_without_a_valid_format_file() {
             None => std::fs::remove_file(&format).unwrap(),
         }
         world = world.reopen().0;
-        // The store may contain blocks that the previous release cannot read.
         assert_eq!(std::fs::read_to_string(format).unwrap(), "logmesh store 7\n");
     }
 }

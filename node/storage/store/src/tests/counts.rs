@@ -73,7 +73,7 @@ fn batch(stream: u8, rows: &[(i64, String)]) -> BatchRows {
 
 /// Seals three extents with the same stream, times and lengths of lines.
 fn overlapping() -> (World, Vec<ExtentId>) {
-    let world = World::searchable();
+    let world = World::new();
     let seal = |client: u32| {
         let rows: Vec<_> = (0..100).map(|row| (row, format!("client {client} row {row}"))).collect();
         world.append(&segment(0), client, &[batch(0, &rows)]);
@@ -100,7 +100,7 @@ fn overlapping_blocks_with_deleted_rows_are_read_only_once() {
 
 #[test]
 fn blocks_that_overlap_with_the_tail_are_counted_from_their_headers_unless_an_entry_is_equal() {
-    let world = World::searchable();
+    let world = World::new();
     let rows =
         |client: &str, seconds: &[i64]| Vec::from_iter(seconds.iter().map(|second| (*second, client.to_owned())));
     world.append(&segment(0), 0, &[batch(0, &rows("a", &[2, 4, 6]))]);
@@ -124,7 +124,7 @@ proptest! {
     fn counts_stay_exact_while_extents_arrive(
         steps in vec((0u8..2, vec((0i64..8, "[ab]{1,2}[xyz]"), 1..12), 0u8..4, 0i64..8, b'w'..=b'y'), 1..9),
     ) {
-        let (world, mut entries) = (World::searchable(), BTreeSet::new());
+        let (world, mut entries) = (World::new(), BTreeSet::new());
         for (seq, (stream, rows, seals, from, ending)) in (0..).zip(steps) {
             world.append(&segment(0), seq, &[batch(stream, &rows)]);
             if seals > 0 {

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::{Class, SegmentId, Window};
 use logmesh_base::seq_set::SeqSet;
 
 use super::counts::Ending;
 use super::erasure::id_of;
 use super::questions::{ALL, KINDS, Question, compare};
-use super::window_index::{self, with, world};
+use super::window_index::{self, world};
 use super::world::{ALWAYS, BatchRows, World, at, hour, segment};
 use crate::damage::{Form, search};
 use crate::keys::{Family, cover_key, index_bounds};
@@ -36,7 +35,7 @@ fn the_index_of_a_day_replaces_those_of_its_windows_and_needs_no_header() {
 fn a_day_that_outgrows_its_index_gets_one_for_each_window_again() {
     // The first day exceeds the memory of the builder, and the second its limit of stored bytes.
     for (streams, line_count) in [(50..120, 1), (0..1, 9_000)] {
-        let world = with(Settings { index_bytes_max: 30_000, ..world().settings }, DiskFormat::Seven);
+        let world = World::with(Settings { index_bytes_max: 30_000, ..world().settings });
         (0..3).for_each(|part| store(&world, DAY.segment(part), 0..50));
         assert_eq!(indexes(&world), [day()]);
         let (last, line) = (DAY.segment(3), window_index::id_of);

@@ -7,19 +7,18 @@ use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::Timestamp;
 use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 
-use super::formats::format;
 use super::notes::times;
 use super::world::{ALWAYS, BatchRows, World, at, batches, segment};
 use crate::batch::{pack, unpack_unknown};
 use crate::damage::{Target, flip};
-use crate::{Append, Commit, DiskFormat, Erasure, InvalidBatch, RefusalReason, Verified};
+use crate::{Append, Commit, Erasure, InvalidBatch, RefusalReason, Verified};
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn erased_batches_keep_their_ids_and_their_other_records(mut batches in batches(), sealed in 0u32..9, old in 0usize..3) {
-        let world = World::of_format([DiskFormat::Two, DiskFormat::Five, DiskFormat::Six][old]);
+    fn erased_batches_keep_their_ids_and_their_other_records(mut batches in batches(), sealed in 0u32..9) {
+        let world = World::new();
         let count = batches.len() as u32;
         world.append(&segment(0), 0, &batches);
         if sealed > 0 {
@@ -92,20 +91,6 @@ fn an_erased_batch_with_other_bytes_is_refused() {
 }
 
 #[test]
-fn older_releases_neither_get_erased_batches_nor_open_their_store() {
-    let world = World::of_format(DiskFormat::Five);
-    world.append(&segment(0), 0, &[BatchRows::plain(0, 0, 2), BatchRows::plain(0, 2, 2)]);
-    erase(&world, "no line has this");
-    assert_eq!(format(&world), 5);
-    erase(&world, "line 0");
-    let frames = world.frames(&segment(0), 0..2);
-    assert_eq!(
-        (world.store.convert_frames(frames.clone(), DiskFormat::Five), format(&world)),
-        (frames[1..].to_vec(), 6)
-    );
-}
-
-#[test]
 fn the_ids_of_erased_batches_survive_the_loss_of_the_ledger() {
     let world = filled();
     world.store.seal(&segment(0), 0..1).unwrap();
@@ -117,7 +102,7 @@ fn the_ids_of_erased_batches_survive_the_loss_of_the_ledger() {
 
 /// Returns a store with two batches of two lines each.
 fn filled() -> World {
-    let world = World::searchable();
+    let world = World::new();
     let append = |seq| Append {
         accepted: Some(ACCEPTED),
         ..BatchRows::plain(0, 2 * i64::from(seq), 2).append(&segment(0), seq)

@@ -10,41 +10,28 @@ use logmesh_base::segment::ExtentId;
 use logmesh_base::seq_set::SeqSet;
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, proptest};
-use proptest::sample::select;
 
 use super::world::{ALWAYS, BatchRows, World, batches, segment};
 use crate::columns::Decoder;
-use crate::extent::{BlockFormat, Filed, Sealed};
+use crate::extent::{Filed, Sealed};
 use crate::header::Header;
 use crate::keys::{Home, Place};
 use crate::opened::Opened;
 use crate::row_order::RowOrder;
-use crate::{AdoptError, Compression, DiskFormat, SealError, Settings, Verified};
+use crate::{AdoptError, SealError, Settings, Verified};
 
 fn canonical(batches: &[BatchRows]) -> Vec<Vec<u8>> {
     (0..).zip(batches).map(|(seq, batch)| batch.canonical(&segment(0), seq)).collect()
 }
 
 /// Returns the sealed form of `batches`, without a store.
-fn sealed(batches: &[BatchRows], format: BlockFormat) -> Sealed {
+fn sealed(batches: &[BatchRows]) -> Sealed {
     let canonical = canonical(batches);
     let decoded: Vec<Batch<'_>> = canonical.iter().map(|bytes| Batch::decode(bytes).unwrap()).collect();
     let id = ExtentId { segment: segment(0), from: 0, to: u32::try_from(batches.len()).unwrap() };
     let entry =
         |bytes: &Vec<u8>| crate::LedgerEntry { id: BatchId::of(bytes), size_bytes: 7, raw_bytes: bytes.len() as u32 };
-    Sealed::encode(id, &decoded, &canonical.iter().map(entry).collect::<Vec<_>>(), format).unwrap()
-}
-
-/// All formats in which this release writes blocks.
-const FORMATS: [BlockFormat; 4] =
-    [columns(Compression::Zstd), columns(Compression::Lz4), searchable(DiskFormat::Five), searchable(DiskFormat::Six)];
-
-const fn searchable(format: DiskFormat) -> BlockFormat {
-    BlockFormat::Searchable { block_bytes: 400, format }
-}
-
-const fn columns(compression: Compression) -> BlockFormat {
-    BlockFormat::Columns { block_bytes: 400, compression }
+    Sealed::encode(id, &decoded, &canonical.iter().map(entry).collect::<Vec<_>>(), 400).unwrap()
 }
 
 fn rebuilt(opened: Opened) -> Vec<Option<Vec<u8>>> {
@@ -60,15 +47,15 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn batches_are_rebuilt_byte_for_byte(batches in batches(), format in select(&FORMATS[..])) {
+    fn batches_are_rebuilt_byte_for_byte(batches in batches()) {
         let expected: Vec<_> = canonical(&batches).into_iter().map(Some).collect();
-        let bytes = sealed(&batches, format).to_bytes();
+        let bytes = sealed(&batches).to_bytes();
         prop_assert_eq!(rebuilt(Sealed::from_bytes(&bytes).unwrap().open().unwrap()), expected);
     }
 
     #[test]
-    fn headers_round_trip(batches in batches(), format in select(&FORMATS[..])) {
-        let sealed = sealed(&batches, format);
+    fn headers_round_trip(batches in batches()) {
+        let sealed = sealed(&batches);
         let stored = sealed.header.encode(&mut crate::columns::Encoder::new().unwrap()).unwrap();
         prop_assert_eq!(Header::decode(&stored, &mut Decoder::new().unwrap()), Ok(sealed.header));
     }
@@ -76,11 +63,10 @@ proptest! {
     #[test]
     fn a_changed_extent_is_refused(
         batches in batches(),
-        format in select(&FORMATS[..]),
         at: usize,
         bit in 0u8..8,
     ) {
-        let mut bytes = sealed(&batches, format).to_bytes().to_vec();
+        let mut bytes = sealed(&batches).to_bytes().to_vec();
         let at = at % bytes.len();
         bytes[at] ^= 1 << bit;
         prop_assert!(Sealed::from_bytes(&Bytes::from(bytes.clone())).is_err());
@@ -90,7 +76,7 @@ proptest! {
 
     #[test]
     fn a_damaged_row_order_never_panics(batches in batches(), at: usize, byte: u8, more in vec(any::<u8>(), 0..4)) {
-        let sealed = sealed(&batches, columns(Compression::Zstd));
+        let sealed = sealed(&batches);
         let mut row_order = sealed.parts().next().unwrap().to_vec();
         let at = at % row_order.len();
         row_order.splice(at..at + 1, more.into_iter().chain([byte]));
@@ -98,12 +84,12 @@ proptest! {
     }
 
     #[test]
-    fn random_bytes_are_not_a_header(raw in vec(any::<u8>(), 0..300)) {
+    fn random_bytes_are_not_a_header(raw in vec(any::<u8>(), 0..300), version in 1u8..6) {
         let mut stored = vec![0; 32 + 16];
         crate::columns::Encoder::new().unwrap().put_column(&mut stored, &raw).unwrap();
         let digest = *blake3::hash(&stored[32..]).as_bytes();
         stored[..32].copy_from_slice(&digest);
-        stored.insert(0, 1);
+        stored.insert(0, version);
         prop_assert!(Header::decode(&stored, &mut Decoder::new().unwrap()).is_err());
     }
 
@@ -115,16 +101,15 @@ proptest! {
     }
 }
 
-/// Stores of both formats that all generated test cases share, because opening a store takes longer than the rest of a
-/// case.
-static SHARED: LazyLock<[World; 2]> = LazyLock::new(|| [World::new(), World::searchable()]);
+/// A store that all generated test cases share, because opening one takes longer than the rest of a case.
+static SHARED: LazyLock<World> = LazyLock::new(World::new);
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn sealing_preserves_frames_and_rows(batches in batches(), part in 1000u32.., cut in 0usize..9, format in 0usize..2) {
-        let (world, segment) = (&SHARED[format], segment(part));
+    fn sealing_preserves_frames_and_rows(batches in batches(), part in 1000u32.., cut in 0usize..9) {
+        let (world, segment) = (&*SHARED, segment(part));
         world.drop_segment(&segment);
         world.append(&segment, 0, &batches);
         let count = u32::try_from(batches.len()).unwrap();
@@ -147,53 +132,6 @@ proptest! {
         prop_assert_eq!(world.store.verify(&segment).unwrap(), Verified::default());
     }
 }
-
-#[test]
-fn extents_of_all_versions_are_read() {
-    let batches = [BatchRows::plain(0, 0, 3), BatchRows::plain(1, 3, 2)];
-    let expected: Vec<_> = canonical(&batches).into_iter().map(Some).collect();
-    for (version, compression) in
-        [(BLOCKS_ONE, Compression::Zstd), (BLOCKS_TWO, Compression::Zstd), (BLOCKS_TWO_LZ4, Compression::Lz4)]
-    {
-        let bytes: Vec<u8> = version.split_whitespace().flat_map(hex).collect();
-        let now = sealed(&batches, columns(compression)).to_bytes();
-        let now: Vec<String> = now.iter().map(|byte| format!("{byte:02x}")).collect();
-        let read = Sealed::from_bytes(&Bytes::from(bytes)).and_then(Sealed::open);
-        assert!(read.is_ok(), "the current encoding is {}", now.concat());
-        assert_eq!(rebuilt(read.unwrap()), expected);
-    }
-}
-
-fn hex(text: &str) -> Vec<u8> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
-}
-
-/// An extent in the first version of the format. Do not change these bytes, because every release must read them.
-const BLOCKS_ONE: &str = "
-    01ce000000016f03e32ba657649a89e5af6aa0c442f96afa68cc3ae5af67631d730821ca34c217fb16d83be0000017fb16d92a4b2800c1
-    01990128b52ffd20c185040024080007530001020000000000023b17c4a2c24666090ada5d66092034b1e367cebbf3ec0f0a83cacaf0c8
-    5fa2ad700707010764656661756c74021103617070056170702d30047a6f6e650161310162a0f4770ee6cbc0b267d0e2470ce4007a282b
-    457b8f1edcc7ff18827365bf0ddd7300808080be87b68bfb2f80a0d9e61d000203020400204b517333a0130dd00201091228b52ffd2009
-    490000020001030001020102020b28b52ffd20021100000001020b28b52ffd20021100000302010a28b52ffd2001090000000109091228
-    b52ffd200949000080c0f9ef0c02020202050e28b52ffd20052900001717171717733628b52ffd20736d010004026c696e652030206f66
-    206120706c61696e2062617463686c696e65203132333404006016a01c5058aacc3c00000000";
-
-const BLOCKS_TWO: &str = "
-    01ce00000001cc9306d4171f1d5464e4a4a2bb6e92de3ae6f06edc65da962985ed62f5c2bb8f17fb16d83be0000017fb16d92a4b2800c1
-    01990128b52ffd20c185040024080007530001020000000000023b17c4a2c24666090ada5d66092034b1e367cebbf3ec0f0a83cacaf0c8
-    5fa2ad700707010764656661756c74021103617070056170702d30047a6f6e650161310163d9baa98cdea1287f3bb1bf4b892221e308ac
-    0d7363d506b19e46c5af0d5fdae17300808080be87b68bfb2f80a0d9e61d000203020400204b517333a0130dd00201091228b52ffd2009
-    490000020001030001020102020b28b52ffd20021100000001020b28b52ffd20021100000302010a28b52ffd2001090000000209000912
-    28b52ffd200949000080c0f9ef0c02020202050e28b52ffd20052900001717171717733628b52ffd20736d010004026c696e652030206f
-    66206120706c61696e2062617463686c696e65203132333404006016a01c5058aacc3c00000000";
-const BLOCKS_TWO_LZ4: &str = "
-    01ce0000000108013d706d8ede58476d8dbb2e3f63f001cb8d3fd983be9888b331165b8a381a17fb16d83be0000017fb16d92a4b2800c1
-    01990128b52ffd20c185040024080007530001020000000000023b17c4a2c24666090ada5d66092034b1e367cebbf3ec0f0a83cacaf0c8
-    5fa2ad700707010764656661756c74021103617070056170702d30047a6f6e650161310161427807a9f25ec195eed15603898a30a152a1
-    c38a4c67ab361f12e1a72aa302977300808080be87b68bfb2f80a0d9e61d000203020400204b517333a0130dd00201091228b52ffd2009
-    490000020001030001020102020b28b52ffd20021100000001020b28b52ffd20021100000302010a28b52ffd2001090000000209010912
-    28b52ffd200949000080c0f9ef0c02020202050e28b52ffd200529000017171717177334f1086c696e652030206f66206120706c61696e
-    20626174636817001f311700031f321700031f331700031834170050626174636800000000";
 
 fn plain(count: i64) -> Vec<BatchRows> {
     (0..count).map(|nth| BatchRows::plain((nth % 3) as u8, nth * 20, 20)).collect()
@@ -232,59 +170,9 @@ fn an_adopted_extent_replaces_the_tail_and_smaller_extents_and_adds_what_was_mis
     }
 }
 
-fn compressing(compression: Compression) -> World {
-    World::with(Settings { disk_reserve_bytes: 0, block_bytes: 400, compression, ..Settings::default() })
-}
-
-/// Returns the size of an extent in the format that peers exchange.
-fn bytes_of(world: &World, id: &ExtentId) -> usize {
-    world.store.extent_bytes(id).unwrap().len()
-}
-
-#[test]
-fn adopted_extents_keep_their_compression() {
-    for (theirs, ours) in [(Compression::Lz4, Compression::Zstd), (Compression::Zstd, Compression::Lz4)] {
-        let (origin, holder) = (compressing(theirs), compressing(ours));
-        origin.append(&segment(0), 0, &plain(8));
-        let rows = origin.rows("default", &[segment(0)], ALWAYS).0;
-        origin.store.seal(&segment(0), 0..8).unwrap();
-        let bytes = origin.store.extent_bytes(&extent(0, 8)).unwrap();
-        holder.store.adopt(&extent(0, 8), &bytes).unwrap();
-        let (holder, _) = holder.reopen();
-        assert_eq!(holder.store.extent_bytes(&extent(0, 8)).unwrap(), bytes);
-        assert_eq!(holder.store.verify(&segment(0)).unwrap(), Verified::default());
-        for world in [&origin, &holder] {
-            assert_eq!(world.rows("default", &[segment(0)], ALWAYS).0, rows);
-        }
-    }
-}
-
-#[test]
-fn a_new_compression_applies_to_new_extents() {
-    let mut world = compressing(Compression::Zstd);
-    // Both extents contain the same lines, so a difference in size comes from the compression.
-    world.append(&segment(0), 0, &plain(4));
-    world.append(&segment(0), 4, &plain(4));
-    world.store.seal(&segment(0), 0..4).unwrap();
-    let before = world.store.extent_bytes(&extent(0, 4)).unwrap();
-    world.settings.compression = Compression::Lz4;
-    let (world, _) = world.reopen();
-    world.store.seal(&segment(0), 4..8).unwrap();
-    assert_eq!(world.store.extent_bytes(&extent(0, 4)).unwrap(), before);
-    assert!(bytes_of(&world, &extent(4, 8)) > bytes_of(&world, &extent(0, 4)) + 50);
-    assert_eq!(world.rows("default", &[segment(0)], ALWAYS).0.len(), 160);
-    // Merging both extents reads each with its own compression.
-    world.store.seal(&segment(0), 0..8).unwrap();
-    assert_eq!(world.frames(&segment(0), 0..8).len(), 8);
-}
-
 #[test]
 fn an_extent_that_differs_or_overlaps_changes_nothing() {
-    check_rejected(&World::new(), &World::new());
-    check_rejected(&World::searchable(), &World::searchable());
-}
-
-fn check_rejected(origin: &World, holder: &World) {
+    let (origin, holder) = (World::new(), World::new());
     origin.append(&segment(0), 0, &plain(6));
     origin.store.seal(&segment(0), 0..4).unwrap();
     let bytes = origin.store.extent_bytes(&extent(0, 4)).unwrap();

@@ -10,25 +10,24 @@ use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 
-use super::formats::new_store;
 use super::objects::object_of;
 use super::world::{ALWAYS, BatchRows, World, at, batches, segment, texts};
 use crate::object::Object;
-use crate::{DiskFormat, Foreign, Located, ObjectReader, ScanOutcome, ScanRequest, Store, StreamRequest};
+use crate::{Foreign, Located, ObjectReader, ScanOutcome, ScanRequest, Store, StreamRequest};
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
     fn objects_that_overlap_give_the_rows_of_the_database(
-        batches in batches(), cut in 1u32..9, overlap in 0u32..3, old in 0usize..3, start in 0i64..1800,
+        batches in batches(), cut in 1u32..9, overlap in 0u32..3, start in 0i64..1800,
     ) {
-        let world = World::of_format([DiskFormat::Two, DiskFormat::Five, DiskFormat::Six][old]);
+        let world = World::new();
         let (count, cut) = (batches.len() as u32, cut.min(batches.len() as u32));
         world.append(&segment(0), 0, &batches);
         let mut objects = vec![(object(&world, 0..cut), 0..cut)];
         objects.extend((cut < count).then(|| (object(&world, cut.saturating_sub(overlap)..count), cut..count)));
-        let (reader, foreign) = (new_store(), foreign(&objects, |_| {}).0);
+        let (reader, foreign) = (World::new(), foreign(&objects, |_| {}).0);
         let store = reader.store.scanning(foreign);
         let part = TimeRange { start: Timestamp::from_nanos(at(start)), end: Timestamp::from_nanos(at(start + 900)) };
         for (tenant, range) in [("default", ALWAYS), ("other", ALWAYS), ("default", part)] {
@@ -42,7 +41,7 @@ proptest! {
 
 #[test]
 fn a_changed_byte_gives_the_right_rows_or_is_reported() {
-    let world = World::searchable();
+    let world = World::new();
     world.append(&segment(0), 0, &[BatchRows::plain(0, 0, 20), BatchRows::plain(1, 0, 20)]);
     let (whole, expected) = (object(&world, 0..2), world.rows("default", &[segment(0)], ALWAYS).0);
     let (reader, mut reported) = (World::with(crate::Settings { foreign_header_cache_bytes: 0, ..world.settings }), 0);
@@ -61,7 +60,8 @@ fn a_changed_byte_gives_the_right_rows_or_is_reported() {
 
 #[test]
 fn a_search_for_an_absent_id_reads_no_block() {
-    let (world, id) = (new_store(), |n: i64| blake3::hash(&n.to_be_bytes()).to_hex()[..32].to_owned());
+    let world = World::with(crate::Settings { disk_reserve_bytes: 0, ..crate::Settings::default() });
+    let id = |n: i64| blake3::hash(&n.to_be_bytes()).to_hex()[..32].to_owned();
     let line = |n| (0, at(n % 3600), Vec::new(), format!("request {} was served to the client in time", id(n)));
     world.append(&segment(0), 0, &[BatchRows { tenant: "default", chunks: vec![(0..8000).map(line).collect()] }]);
     let whole = object(&world, 0..1);

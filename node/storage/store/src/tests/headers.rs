@@ -1,21 +1,21 @@
-//! Tests of scans that use headers: tallies, value counts, the directory of streams, and older formats.
+//! Tests of scans that use headers: tallies, value counts, and the directory of streams.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::Bytes;
-use logmesh_base::format::DiskFormat;
 use logmesh_base::record::{DETECTED_LEVEL, Labels, metadata_pairs};
 use logmesh_base::rows::{Counting, LineText};
 use logmesh_base::segment::ExtentId;
 use logmesh_base::selection::Required;
 use logmesh_base::time::Timestamp;
 
+use super::old::frozen;
 use super::one_field::OneField;
 use super::world::{ALWAYS, BatchRows, World, at, segment};
-use crate::damage::{Target, flip};
-use crate::extent::Sealed;
-use crate::{ScanRequest, Scanned, Settings, Verified};
+use crate::damage::{Target, flip, plant};
+use crate::header::IndexSize;
+use crate::layout::Layout;
+use crate::{ScanRequest, Scanned, Settings};
 
 /// A query that counts entries by level and minute.
 struct Histogram;
@@ -40,24 +40,24 @@ impl Counting for Histogram {
 
 #[test]
 fn a_histogram_of_levels_reads_no_blocks() {
-    check_levels(DiskFormat::Five, &[Some(0)], 1, false);
-    check_levels(DiskFormat::Five, &[None, None], 1, false);
-    check_levels(DiskFormat::Six, &[Some(0), Some(0)], 1, false);
-    check_levels(DiskFormat::Six, &[Some(0), Some(100), None, Some(100)], 3, false);
+    check_levels(&with_copies(&[Some(0), Some(0)]), 0, 1, false);
+    check_levels(&with_copies(&[Some(0), Some(100), None, Some(100)]), 0, 3, false);
 }
 
 /// Its headers do not say whether repeated lines have the same metadata.
 #[test]
 fn a_histogram_of_levels_in_format_5_counts_copies_with_metadata_once() {
-    check_levels(DiskFormat::Five, &[Some(0), Some(0)], 1, true);
-    check_levels(DiskFormat::Five, &[Some(0), Some(100), None, Some(100)], 3, true);
+    let world = World::new();
+    frozen(Layout::Five)[2..].iter().for_each(|extent| plant(&world.store, extent).unwrap());
+    // The copies of the segments are [Some(0)], [None, None], and those of the test above.
+    for (part, distinct, is_readable) in [(1, 1, false), (2, 1, false), (3, 1, true), (4, 3, true)] {
+        check_levels(&world, part, distinct, is_readable);
+    }
 }
 
-/// Stores `copies` of a batch in one extent, and counts its entries by level and minute. The copies differ in their first
-/// trace id, and `distinct` of them must count.
-fn check_levels(format: DiskFormat, copies: &[Option<usize>], distinct: u64, is_readable: bool) {
-    let world = World::with(Settings { disk_reserve_bytes: 0, ..Settings::default() });
-    world.store.raise_format(format).unwrap();
+/// Returns a store with `copies` of a batch in one extent. The copies differ in their first trace id.
+fn with_copies(copies: &[Option<usize>]) -> World {
+    let world = searchable(Settings::default());
     let copy = |first_id: &Option<usize>| {
         let mut batch = BatchRows::plain(0, 1, 90);
         for (row, (_, _, metadata, _)) in batch.chunks[0].iter_mut().enumerate() {
@@ -68,11 +68,16 @@ fn check_levels(format: DiskFormat, copies: &[Option<usize>], distinct: u64, is_
         batch
     };
     world.append(&segment(0), 0, &Vec::from_iter(copies.iter().map(copy)));
-    let extent = world.store.seal(&segment(0), 0..copies.len() as u32).unwrap();
+    world.store.seal(&segment(0), 0..copies.len() as u32).unwrap();
+    world
+}
+
+/// Counts the entries of a segment by level and minute. `distinct` of its copies must count.
+fn check_levels(world: &World, part: u32, distinct: u64, is_readable: bool) {
+    let (segments, mut counts) = ([segment(part)], BTreeMap::new());
     if !is_readable {
-        flip(&world.store, Target::Block(extent.id, 0), 20).unwrap();
+        flip(&world.store, Target::Block(world.store.extents(&segments[0]).unwrap()[0].id, 0), 20).unwrap();
     }
-    let (segments, mut counts) = ([segment(0)], BTreeMap::new());
     let (pieces, _) = world.scan(&ScanRequest {
         lines: LineText::Lengths,
         counting: Some(&Histogram),
@@ -106,7 +111,7 @@ fn a_count_by_field_reads_no_blocks() {
 fn a_count_by_field_reads_the_blocks_if_the_value_counts_are_damaged() {
     let (world, extent) = with_statuses();
     let header = world.store.db().view().extent(&extent).unwrap().header;
-    let counts = header.filter_bytes() as u32..header.filters.unwrap().stored_bytes;
+    let counts = IndexSize::of(&header).unwrap().bytes as u32..header.filters.unwrap().stored_bytes;
     assert!(!counts.is_empty());
     for at in counts {
         flip(&world.store, Target::Filters(extent), at as usize).unwrap();
@@ -143,18 +148,16 @@ fn entries_that_differ_only_in_metadata_all_count() {
         batch
     };
     let batches = ["a", "b", "a", "", "b"].map(of);
-    let settings = || Settings { disk_reserve_bytes: 0, ..Settings::default() };
-    for (format, world) in [(2, World::with(settings())), (5, searchable(settings()))] {
-        for (part, extents) in (0..).zip([&[][..], &[(0, 5)], &[(0, 3)], &[(0, 1), (1, 4), (4, 5)]]) {
-            let segments = [segment(part)];
-            world.append(&segments[0], 0, &batches);
-            extents.iter().for_each(|(from, to)| _ = world.store.seal(&segments[0], *from..*to).unwrap());
-            let shorten = OneField::new("none");
-            for lines in [LineText::Lengths, LineText::Excerpts(&shorten), LineText::Lines] {
-                let all = ScanRequest::new("default", ALWAYS, &segments);
-                let (pieces, _) = world.scan(&ScanRequest { lines, counting: Some(&Histogram), ..all });
-                assert_eq!(total(pieces), 3_000, "format {format}, extents {extents:?}");
-            }
+    let world = searchable(Settings::default());
+    for (part, extents) in (0..).zip([&[][..], &[(0, 5)], &[(0, 3)], &[(0, 1), (1, 4), (4, 5)]]) {
+        let segments = [segment(part)];
+        world.append(&segments[0], 0, &batches);
+        extents.iter().for_each(|(from, to)| _ = world.store.seal(&segments[0], *from..*to).unwrap());
+        let shorten = OneField::new("none");
+        for lines in [LineText::Lengths, LineText::Excerpts(&shorten), LineText::Lines] {
+            let all = ScanRequest::new("default", ALWAYS, &segments);
+            let (pieces, _) = world.scan(&ScanRequest { lines, counting: Some(&Histogram), ..all });
+            assert_eq!(total(pieces), 3_000, "extents {extents:?}");
         }
     }
 }
@@ -179,7 +182,7 @@ fn copies_with_different_levels_count_once_without_reading_blocks() {
 
 #[test]
 fn only_streams_with_the_required_labels_are_tested() {
-    let (world, segments) = (World::searchable(), [segment(0)]);
+    let (world, segments) = (World::new(), [segment(0)]);
     world.append(&segment(0), 0, &(0..100).map(|stream| BatchRows::plain(stream, 0, 1)).collect::<Vec<_>>());
     world.store.seal(&segment(0), 0..100).unwrap();
     let tested = AtomicUsize::new(0);
@@ -190,16 +193,6 @@ fn only_streams_with_the_required_labels_are_tested() {
     let required = &[Required::one_of("zone", ["a"]), Required::one_of("app", ["App-42", "none"])];
     let (pieces, _) = world.scan(&ScanRequest { matches, required, ..ScanRequest::new("default", ALWAYS, &segments) });
     assert_eq!((pieces.len(), tested.into_inner()), (1, 1));
-}
-
-/// The build of 21 December 2026 sealed this extent: a header of version 3 and a block of version 1.
-#[test]
-fn an_extent_of_format_4_is_read_as_it_is() {
-    let (world, bytes) = (World::searchable(), Bytes::from_static(include_bytes!("format-4.extent")));
-    let id = Sealed::from_bytes(&bytes).unwrap().header.id;
-    world.store.adopt(&id, &bytes).unwrap();
-    assert_eq!(world.store.verify(&id.segment), Ok(Verified::default()));
-    assert_eq!(world.rows("default", &[id.segment], ALWAYS).0.len(), 60);
 }
 
 /// Returns 1,000 lines of one second.
@@ -247,9 +240,7 @@ fn total(pieces: Vec<Scanned>) -> u64 {
 }
 
 fn searchable(settings: Settings) -> World {
-    let world = World::with(Settings { disk_reserve_bytes: 0, ..settings });
-    world.store.raise_format(DiskFormat::PRESENT).unwrap();
-    world
+    World::with(Settings { disk_reserve_bytes: 0, ..settings })
 }
 
 fn histogram(world: &World) -> Vec<Scanned> {

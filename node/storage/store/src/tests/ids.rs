@@ -18,7 +18,7 @@ use super::world::{ALWAYS, BatchRows, World, hour, segment};
 use crate::keys::{Family, IndexPage, index_bounds, index_key};
 use crate::object::{Builder, Object};
 use crate::period::Period;
-use crate::{DiskFormat, Foreign, Located, ObjectReader, ScanRequest, Settings, Store};
+use crate::{Foreign, Located, ObjectReader, ScanRequest, Settings, Store};
 
 #[test]
 fn the_stripes_of_a_window_stand_for_the_indexes_of_its_extents() {
@@ -26,7 +26,7 @@ fn the_stripes_of_a_window_stand_for_the_indexes_of_its_extents() {
     assert!(stripe_count(&world, hour()) > 8);
     let db = world.store.db();
     for filed in world.store.extents(&segment(0)).unwrap().iter().map(|extent| db.view().extent(&extent.id).unwrap()) {
-        let first = filed.place.key((filed.header.blocks.len() + 1) * filed.header.layout().pieces_max);
+        let first = filed.place.key((filed.header.blocks.len() + 1) * filed.header.layout.pieces_max());
         db.rocks.delete_range_cf(db.family(filed.place.family()), first, filed.place.bounds().1).unwrap();
     }
     let found = Vec::from_iter((0..LINES).step_by(997).map(|number| search(&world.store, number)));
@@ -115,7 +115,6 @@ impl ObjectReader for Counted {
 fn filled(id: SegmentId) -> World {
     let sizes = Settings { index_bytes_max: 100_000, coalesced_bytes_max: 0, ..Settings::default() };
     let world = World::with(Settings { disk_reserve_bytes: 0, index_streams_min: 1, ..sizes });
-    world.store.raise_format(DiskFormat::Seven).unwrap();
     let row = |n| (0, id.window.start().as_nanos() + i64::from(n), Vec::new(), format!("trace {} ended", id_of(n)));
     let borders = [0, 3_000, 8_000, 12_000, 15_500, 24_000, 29_000, 36_000, LINES];
     for (seq, pair) in (0..).zip(borders.windows(2)) {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use logmesh_base::condition::{Condition, Field, FieldSource, Spelling};
-use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::ExtentId;
 use logmesh_base::time::{TimeRange, Timestamp};
 
@@ -13,7 +12,7 @@ use crate::{ScanRequest, Settings};
 
 #[test]
 fn a_field_that_an_hour_lacks_leaves_only_the_streams_with_such_a_label() {
-    let world = stored(DiskFormat::Seven, &|_| (Vec::new(), r#"{"user":"a"}"#.to_owned()));
+    let world = stored(&|_| (Vec::new(), r#"{"user":"a"}"#.to_owned()));
     let (db, id) = (world.store.db(), ExtentId { segment: segment(0), from: 0, to: 1 });
     db.rocks.delete_cf(db.family(Family::Extents), extent_key(&id)).unwrap();
     let either = |name: &str| Condition::any([field(FieldSource::Json, name), label(name, "APP-60"), codes()]);
@@ -33,26 +32,24 @@ fn a_field_that_an_hour_lacks_leaves_only_the_streams_with_such_a_label() {
 #[test]
 fn a_line_outside_the_labelled_streams_is_found_by_any_of_its_fields() {
     let metadata = vec![("app".to_owned(), "app-60".to_owned())];
-    for format in [DiskFormat::Five, DiskFormat::Seven] {
-        for (odd, condition) in [
-            ((Vec::new(), r#"{"app":"app-60"}"#), field(FieldSource::Json, "app")),
-            ((Vec::new(), "it is app=app-60"), field(FieldSource::Logfmt, "app")),
-            ((Vec::new(), "\x1b[1mapp\x1b[0m"), codes()),
-            ((metadata.clone(), "{}"), field(FieldSource::Metadata, "app")),
-        ] {
-            let usual = (Vec::new(), r#"{"user":"a"}"#);
-            let row = |stream| if stream == 7 { odd.clone() } else { usual.clone() };
-            let world = stored(format, &|stream| (row(stream).0, row(stream).1.to_owned()));
-            let (found, _) = scan(&world, &Condition::any([condition, label("app", "app-60")]));
-            assert!(["app-7\"", "app-60\","].iter().all(|app| found.iter().any(|it| it.contains(app))), "{odd:?}");
-        }
+    for (odd, condition) in [
+        ((Vec::new(), r#"{"app":"app-60"}"#), field(FieldSource::Json, "app")),
+        ((Vec::new(), "it is app=app-60"), field(FieldSource::Logfmt, "app")),
+        ((Vec::new(), "\x1b[1mapp\x1b[0m"), codes()),
+        ((metadata.clone(), "{}"), field(FieldSource::Metadata, "app")),
+    ] {
+        let usual = (Vec::new(), r#"{"user":"a"}"#);
+        let row = |stream| if stream == 7 { odd.clone() } else { usual.clone() };
+        let world = stored(&|stream| (row(stream).0, row(stream).1.to_owned()));
+        let (found, _) = scan(&world, &Condition::any([condition, label("app", "app-60")]));
+        assert!(["app-7\"", "app-60\","].iter().all(|app| found.iter().any(|it| it.contains(app))), "{odd:?}");
     }
 }
 
 #[test]
 fn a_field_is_found_among_more_than_an_index_lists() {
     let object = |stream: u8| Vec::from_iter((0..20).map(|key| format!(r#""k{stream}x{key}":1"#))).join(",");
-    let world = stored(DiskFormat::Seven, &|stream| (Vec::new(), format!("{{{}}}", object(stream))));
+    let world = stored(&|stream| (Vec::new(), format!("{{{}}}", object(stream))));
     let view = world.store.db().view();
     assert!(view.window_index(hour(), "default").unwrap().own.marks.len() <= 1_024);
     for name in ["k0x0", "k50x7", "k99x19"] {
@@ -61,17 +58,15 @@ fn a_field_is_found_among_more_than_an_index_lists() {
 }
 
 /// Returns an indexed window with two segments of 50 streams. `row` returns the metadata and the line of a stream.
-fn stored(format: DiskFormat, row: &dyn Fn(u8) -> (Vec<(String, String)>, String)) -> World {
+fn stored(row: &dyn Fn(u8) -> (Vec<(String, String)>, String)) -> World {
     let settings = Settings { disk_reserve_bytes: 0, block_bytes: 20_000, index_streams_min: 1, ..Settings::default() };
     let world = World::with(settings);
-    world.store.raise_format(format).unwrap();
     for part in 0..2 {
         let rows = |stream: u8| (0..10).map(move |time| -> RowOf { (stream, at(time), row(stream).0, row(stream).1) });
         let chunks = vec![(50 * part..50 * (part + 1)).flat_map(rows).collect()];
         world.append(&segment(part.into()), 0, &[BatchRows { tenant: "default", chunks }]);
         world.store.seal(&segment(part.into()), 0..1).unwrap();
     }
-    world.store.raise_format(DiskFormat::Seven).unwrap();
     while world.store.summarize(Duration::ZERO).unwrap() || world.store.index(Duration::ZERO).unwrap() {}
     world.reopen().0
 }

@@ -1,81 +1,55 @@
-//! Tests that every copy of a batch knows when it was accepted, and that older releases get what they can read.
+//! Tests that every copy of a batch knows when it was accepted.
 
 use std::ops::ControlFlow;
 
-use logmesh_base::segment::ExtentId;
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 
-use super::formats::{format, new_store};
 use super::world::{ALWAYS, BatchRows, World, at, segment};
 use crate::damage::{Target, flip};
-use crate::{AdoptError, Append, Commit, DiskFormat, ScanRequest, Settings};
+use crate::{Append, Commit, ScanRequest, Settings};
 
 #[test]
 fn the_time_of_acceptance_survives_sealing_and_packing() {
     let world = World::with(Settings { disk_reserve_bytes: 0, extent_file_bytes_min: 0, ..Settings::default() });
-    world.store.raise_format(DiskFormat::Six).unwrap();
     let world = fill(world).reopen().0;
-    assert_eq!(times(&world, ALWAYS), expected(true));
+    assert_eq!(times(&world, ALWAYS), expected());
     let frames = world.frames(&segment(0), 0..4);
     for range in [0..1, 1..3, 0..4] {
         world.store.seal(&segment(0), range).unwrap();
-        assert_eq!((times(&world, ALWAYS), world.frames(&segment(0), 0..4)), (expected(true), frames.clone()));
+        assert_eq!((times(&world, ALWAYS), world.frames(&segment(0), 0..4)), (expected(), frames.clone()));
     }
     let db = world.store.db();
     db.list_files(&mut db.packing.lock()).unwrap();
     let files: Vec<_> = db.packing.lock().files.values().map(|(file, _)| *file).collect();
     assert_eq!(db.merge(segment(0).window, &files), Ok(1));
     let world = world.reopen().0;
-    assert_eq!(times(&world, ALWAYS), expected(true));
+    assert_eq!(times(&world, ALWAYS), expected());
     let range = TimeRange { start: Timestamp::from_nanos(at(3)), end: Timestamp::from_nanos(at(5)) };
-    assert_eq!(times(&world, range), expected(true)[3..5]);
+    assert_eq!(times(&world, range), expected()[3..5]);
 }
 
 #[test]
 fn peers_get_the_times_with_batches_and_with_extents() {
-    let (origin, holder, adopter) = (fill(World::searchable()), World::of_format(DiskFormat::Five), World::new());
-    let frames = origin.store.convert_frames(origin.frames(&segment(0), 0..4), DiskFormat::Six);
+    let (origin, holder, adopter) = (fill(World::new()), World::new(), World::new());
+    let frames = origin.frames(&segment(0), 0..4);
     holder.commit(Commit::Frames(frames)).unwrap();
     let extent = origin.store.seal(&segment(0), 0..4).unwrap().id;
     adopter.store.adopt(&extent, &origin.store.extent_bytes(&extent).unwrap()).unwrap();
     for peer in [holder, adopter] {
-        assert_eq!((times(&peer, ALWAYS), format(&peer)), (expected(true), 6));
+        assert_eq!(times(&peer, ALWAYS), expected());
     }
 }
 
 #[test]
 fn the_sound_batches_of_a_damaged_extent_keep_their_times() {
     let world = World::with(Settings { disk_reserve_bytes: 0, block_bytes: 1, ..Settings::default() });
-    world.store.raise_format(DiskFormat::Six).unwrap();
     let world = fill(world);
     let (frames, extent) = (world.frames(&segment(0), 0..4), world.store.seal(&segment(0), 0..4).unwrap().id);
     flip(&world.store, Target::Block(extent, 0), 20).unwrap();
     assert_eq!(world.store.quarantine(&segment(0), &extent.seqs()), Ok(SeqSet::from_range(0..1)));
     world.commit(Commit::Frames(frames[..1].to_vec())).unwrap();
-    assert_eq!(times(&world, ALWAYS), expected(true));
-}
-
-#[test]
-fn older_releases_get_the_same_batches_without_times() {
-    let (origin, old) = (fill(World::searchable()), World::of_format(DiskFormat::Five));
-    let frames = origin.store.convert_frames(origin.frames(&segment(0), 0..4), DiskFormat::Five);
-    assert_eq!(frames, Vec::from_iter((0..4).map(|seq| batch(seq).frame(&segment(0), seq))));
-    old.commit(Commit::Frames(frames)).unwrap();
-    assert_eq!((times(&old, ALWAYS), format(&old)), (expected(false), 5));
-    old.store.seal(&segment(0), 0..4).unwrap();
-    let extent = ExtentId { segment: segment(0), from: 0, to: 4 };
-    assert_eq!(origin.store.adopt(&extent, &old.store.extent_bytes(&extent).unwrap()), Err(AdoptError::LacksTimes));
-}
-
-#[test]
-fn a_store_writes_no_times_while_an_older_release_may_open_it() {
-    for world in [World::new(), World::of_format(DiskFormat::Five), new_store()] {
-        let world = fill(world);
-        world.store.lower_format(DiskFormat::Five).unwrap();
-        assert_eq!(times(&world, ALWAYS), expected(false));
-        assert!(format(&world) < 6);
-    }
+    assert_eq!(times(&world, ALWAYS), expected());
 }
 
 /// Returns a batch with two rows. The rows of all batches have different times, and neighbours have different streams.
@@ -94,8 +68,8 @@ fn fill(world: World) -> World {
     world
 }
 
-fn expected(are_known: bool) -> Vec<(i64, Option<Timestamp>)> {
-    (0..8).map(|row| (at(row.into()), accepted(row / 2).filter(|_| are_known))).collect()
+fn expected() -> Vec<(i64, Option<Timestamp>)> {
+    (0..8).map(|row| (at(row.into()), accepted(row / 2))).collect()
 }
 
 /// Returns the timestamp of each row, and when it was accepted.

@@ -7,16 +7,16 @@ use logmesh_base::seq_set::SeqSet;
 use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 
 use super::world::{BatchRows, World, batches, segment};
-use crate::DiskFormat;
 use crate::damage::{Target, flip};
+use crate::layout::Layout;
 use crate::object::{Builder, ExtentCopy, Footer, Name, Object, ObjectError};
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
-    fn an_object_returns_the_requested_batches(batches in batches(), sealed in 0u32..9, mask: u16, old in 0usize..3) {
-        let world = World::of_format([DiskFormat::Two, DiskFormat::Five, DiskFormat::Six][old]);
+    fn an_object_returns_the_requested_batches(batches in batches(), sealed in 0u32..9, mask: u16) {
+        let world = World::new();
         let count = batches.len() as u32;
         world.append(&segment(0), 0, &batches);
         if sealed > 0 {
@@ -42,8 +42,8 @@ fn the_bytes_of_an_object_are_pinned() {
     let object = Object::verify(&Name::parse(PINNED).unwrap(), bytes).unwrap();
     let extents: Vec<_> = object.extents().map(Result::unwrap).collect();
     assert_eq!(object_of(&extents).bytes(), object.bytes());
-    let formats: Vec<_> = extents.iter().map(|extent| extent.summary().unwrap().format).collect();
-    assert_eq!(formats, [DiskFormat::Two, DiskFormat::Five, DiskFormat::Six]);
+    let formats: Vec<_> = extents.iter().map(|extent| extent.open().unwrap().header.layout).collect();
+    assert_eq!(formats, [Layout::Two, Layout::Five, Layout::Present]);
     for (part, extent) in (0..).zip(&extents) {
         assert_eq!(extent.batches().unwrap(), [BatchRows::plain(0, 0, 3).canonical(&segment(part), 0)]);
     }
@@ -125,7 +125,7 @@ fn an_erased_object_keeps_its_ids_and_its_other_records() {
 
 #[test]
 fn gathering_reports_damage_and_ends_at_its_limit() {
-    let world = World::searchable();
+    let world = World::new();
     world.append(&segment(0), 0, &[0, 10, 20].map(|start| BatchRows::plain(0, start, 3)));
     (0..2).for_each(|seq| _ = world.store.seal(&segment(0), seq..seq + 1).unwrap());
     let gather = |bytes_max| world.store.extents_for_object(&segment(0), &SeqSet::from_range(0..3), bytes_max).unwrap();

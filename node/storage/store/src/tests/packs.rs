@@ -6,7 +6,6 @@ use super::world::{ALWAYS, BatchRows, World, at, segment};
 use crate::damage::{Target, flip};
 use crate::keys::{Family, Pack};
 use crate::{ScanRequest, Settings, Verified};
-use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::{Class, ExtentId, SegmentId};
 use std::time::Duration;
 
@@ -19,7 +18,6 @@ fn world() -> (World, Vec<SegmentId>) {
         pack_after: Duration::ZERO,
         ..Settings::default()
     });
-    world.store.raise_format(DiskFormat::PRESENT).unwrap();
     let segments: Vec<SegmentId> = (0..3).map(segment).collect();
     for segment in &segments {
         let batches: Vec<BatchRows> = (0..8).map(|nth| BatchRows::plain(nth as u8 % 3, nth * 20, 20)).collect();
@@ -81,7 +79,6 @@ fn dropped_extents_do_not_stay_on_the_disk() {
     {
         let settings = Settings { disk_reserve_bytes: 0, pack_after: Duration::ZERO, ..Settings::default() };
         let mut world = World::with(Settings { extent_file_bytes_min, ..settings });
-        world.store.raise_format(DiskFormat::PRESENT).unwrap();
         let segments: Vec<SegmentId> = (0..20).map(segment).collect();
         for (nth, segment) in (0_i64..).zip(&segments) {
             let row = |row: i64| (0, at(row), Vec::new(), blake3::hash(&(nth << 32 | row).to_le_bytes()).to_string());
@@ -192,28 +189,12 @@ fn each_retention_class_has_its_own_packs() {
 }
 
 #[test]
-fn a_retention_class_locks_older_releases_out() {
-    let directory = tempfile::tempdir().unwrap();
-    let (store, _) =
-        crate::Store::open(directory.path(), Settings { disk_reserve_bytes: 0, ..Settings::default() }).unwrap();
-    store.lower_format(DiskFormat::Two).unwrap();
-    for (class, format) in [(0, DiskFormat::Two), (7, DiskFormat::Five)] {
-        let append = BatchRows::plain(1, 0, 1).append(&segment(Class(class).part(0).unwrap()), 0);
-        let (done, outcome) = std::sync::mpsc::channel();
-        store.commit(crate::Commit::Append(vec![append]), Box::new(move |outcome| done.send(outcome).unwrap()));
-        outcome.recv().unwrap().unwrap();
-        assert_eq!(crate::format::check(directory.path()).unwrap(), format);
-    }
-}
-
-#[test]
 fn a_new_file_is_read_from_memory() {
     let bytes_from_disk = || {
         let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
         counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")).unwrap().parse::<u64>().unwrap()
     };
     let world = World::with(Settings { disk_reserve_bytes: 0, ..Settings::default() });
-    world.store.raise_format(DiskFormat::PRESENT).unwrap();
     let row = |nth: u32| (0, at(0), Vec::new(), blake3::hash(&nth.to_le_bytes()).to_string());
     world.append(&segment(0), 0, &[BatchRows { tenant: "default", chunks: vec![(0..60_000).map(row).collect()] }]);
     let extent = world.store.seal(&segment(0), 0..1).unwrap();

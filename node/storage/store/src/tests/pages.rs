@@ -9,7 +9,7 @@ use proptest::prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, propte
 
 use super::world::{ALWAYS, BatchRows, World, at, segment};
 use crate::damage::{Target, flip};
-use crate::{Append, Commit, DiskFormat, Page, ScanRequest, Settings, Unread};
+use crate::{Append, Commit, Page, ScanRequest, Settings, Unread};
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
@@ -18,7 +18,7 @@ proptest! {
         batches in vec((any::<bool>(), 0..4, vec((0u8..3, 0i64..6), 1..12)), 2..8),
         (rows_max, sealed_after) in (1usize..9, 0usize..4),
     ) {
-        let (world, mut wanted, mut expected) = (World::searchable(), SeqSet::new(), Vec::new());
+        let (world, mut wanted, mut expected) = (World::new(), SeqSet::new(), Vec::new());
         for (seq, (is_wanted, tenant, rows)) in (0..).zip(&batches) {
             let row = |(nth, (stream, time)): (usize, &(u8, i64))| (*stream, at(*time), Vec::new(), format!("{seq} {nth:40}"));
             let batch = BatchRows { tenant: if *tenant == 0 { "other" } else { "default" }, chunks: vec![rows.iter().enumerate().map(row).collect()] };
@@ -48,7 +48,6 @@ proptest! {
 #[test]
 fn a_damaged_block_affects_only_its_batches() {
     let world = World::with(Settings { disk_reserve_bytes: 0, block_bytes: 1, ..Settings::default() });
-    world.store.raise_format(DiskFormat::Six).unwrap();
     (0..2).for_each(|seq| append(&world, seq, &BatchRows::plain(seq as u8, 0, 1)));
     let extent = world.store.seal(&segment(0), 0..2).unwrap().id;
     flip(&world.store, Target::Block(extent, 0), 20).unwrap();

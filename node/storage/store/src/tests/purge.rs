@@ -13,11 +13,11 @@ use logmesh_base::time::Timestamp;
 use super::restores::packaged;
 use super::world::{ALWAYS, World, at, segment};
 use crate::damage::{Form, Target, flip, search};
-use crate::{Append, Commit, DiskFormat, Erased, Erasure, PurgeError, Settings};
+use crate::{Append, Commit, Erased, Erasure, PurgeError, Settings};
 
 #[test]
 fn the_log_the_tail_small_extents_and_headers_are_purged() {
-    let world = World::searchable();
+    let world = World::new();
     write(&world, 0, 0, MARKER);
     world.store.seal(&segment(0), 0..1).unwrap();
     write(&world, 0, 1, MARKER);
@@ -37,7 +37,7 @@ fn packs_and_the_files_of_extents_are_purged_also_of_dropped_segments() {
 
 #[test]
 fn the_quarantine_and_a_salvaged_database_are_purged() {
-    let world = World::searchable();
+    let world = World::new();
     (0..2).for_each(|seq| write(&world, 0, seq, MARKER));
     world.store.db().flush().unwrap();
     let path = world.directory.path().join("store");
@@ -67,7 +67,7 @@ fn a_purge_that_a_crash_has_prevented_follows_after_the_start() {
 
 #[test]
 fn late_records_that_are_dropped_before_their_check_are_purged() {
-    let world = World::searchable();
+    let world = World::new();
     purge(&world).unwrap();
     write(&world, 0, 0, MARKER);
     world.drop_segment(&segment(0));
@@ -94,7 +94,7 @@ fn a_start_repeats_nothing_and_extents_without_such_records_stay() {
 
 #[test]
 fn a_restored_extent_is_checked_although_its_segment_was_clean() {
-    let (source, world) = (World::searchable(), World::searchable());
+    let (source, world) = (World::new(), World::new());
     for (seq, word) in [(0, "harmless"), (1, MARKER)] {
         write(&source, 0, seq, word);
         source.store.seal(&segment(0), seq..seq + 1).unwrap();
@@ -146,7 +146,6 @@ fn check(world: &World, before: &[Form], batches: usize) {
 fn packed() -> World {
     let small = Settings { extent_file_bytes_min: 0, pack_after: Duration::ZERO, ..Settings::default() };
     let world = World::with(Settings { disk_reserve_bytes: 0, ..small });
-    world.store.raise_format(DiskFormat::Six).unwrap();
     for part in 0..2 {
         write(&world, part, 0, MARKER);
         world.store.seal(&segment(part), 0..1).unwrap();

@@ -15,7 +15,7 @@ use crate::{ScanRequest, StreamRequest};
 
 /// Returns a store with one sealed batch of five lines, which a scan has read.
 fn scanned() -> World {
-    let world = World::searchable();
+    let world = World::new();
     world.append(&segment(0), 0, &[BatchRows::plain(1, 0, 5)]);
     world.store.seal(&segment(0), 0..1).unwrap();
     assert_eq!((lines(&world), is_known(&world)), (5, true));
@@ -69,7 +69,7 @@ fn a_view_shares_nothing_about_a_segment_that_has_changed_since() {
 
 #[test]
 fn a_growing_segment_is_known_without_the_headers_of_other_times() {
-    let world = World::searchable();
+    let world = World::new();
     for seq in 0..20 {
         world.append(&segment(0), seq, &[BatchRows::plain(1, 10 * i64::from(seq), 5)]);
         world.store.seal(&segment(0), seq..seq + 1).unwrap();
@@ -86,7 +86,7 @@ fn a_growing_segment_is_known_without_the_headers_of_other_times() {
 
 #[test]
 fn unsealed_batches_are_decoded_once_until_their_segment_is_rewritten() {
-    let world = World::searchable();
+    let world = World::new();
     world.append(&segment(0), 0, &[BatchRows::plain(1, 0, 5), BatchRows::plain(1, 10, 5)]);
     let second = |view: &View<'_>| {
         let last = *view.contents(&segment(0), &ALWAYS).unwrap().tail.last().unwrap();
@@ -104,7 +104,7 @@ fn unsealed_batches_are_decoded_once_until_their_segment_is_rewritten() {
 
 #[test]
 fn required_labels_find_their_streams_in_the_tail_and_in_extents() {
-    let world = World::searchable();
+    let world = World::new();
     let rows = (0..9).flat_map(|row| (0..6).map(move |stream| (stream, at(row / 2), Vec::new(), format!("{row}"))));
     world.append(&segment(0), 0, &[BatchRows { tenant: "default", chunks: vec![rows.collect()] }]);
     for is_sealed in [false, true] {
@@ -129,7 +129,7 @@ fn required_labels_find_their_streams_in_the_tail_and_in_extents() {
 
 #[test]
 fn a_clean_stop_leaves_no_sealed_batches_behind() {
-    let world = World::searchable();
+    let world = World::new();
     let line = |row: i64| blake3::hash(&row.to_le_bytes()).to_string();
     let rows = (0..5_000).map(|row| (1, at(0) + row, Vec::new(), line(row)));
     world.append(&segment(0), 0, &[BatchRows { tenant: "default", chunks: vec![rows.collect()] }]);

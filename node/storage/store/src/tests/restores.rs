@@ -5,12 +5,12 @@ use logmesh_base::seq_set::SeqSet;
 
 use super::world::{BatchRows, World, segment};
 use crate::object::Builder;
-use crate::{DiskFormat, Packaged, Restored, Settings};
+use crate::{Packaged, Restored, Settings};
 
 #[test]
 fn a_restore_keeps_every_batch_once_also_after_a_restart() {
     for extent_file_bytes_min in [0, usize::MAX] {
-        let source = source(DiskFormat::Six);
+        let source = source();
         let target = World::with(Settings { disk_reserve_bytes: 0, extent_file_bytes_min, ..Settings::default() });
         let restore = |seqs| summary(&target.store.restore(&packaged(&source, seqs), &[]).unwrap());
         assert_eq!(restore(0..2), (1, vec![], 0));
@@ -26,7 +26,7 @@ fn a_restore_keeps_every_batch_once_also_after_a_restart() {
 
 #[test]
 fn a_selection_of_tenants_leaves_room_for_the_others() {
-    let (source, target) = (source(DiskFormat::Six), World::searchable());
+    let (source, target) = (source(), World::new());
     let restore = |tenants: &[String]| summary(&target.store.restore(&packaged(&source, 0..4), tenants).unwrap());
     assert_eq!(restore(&["unknown".to_owned()]), (0, vec![], 0));
     assert_eq!(restore(&["other".to_owned()]), (0, vec![1, 3], 0));
@@ -37,21 +37,19 @@ fn a_selection_of_tenants_leaves_room_for_the_others() {
 
 #[test]
 fn a_damaged_extent_is_named_and_the_others_are_stored() {
-    for format in [DiskFormat::Two, DiskFormat::Six] {
-        for part in 0..3 {
-            let (mut extents, target) = (packaged(&source(format), 0..4), World::searchable());
-            let mut changed = extents[0].bytes[part].to_vec();
-            changed[9] ^= 1;
-            extents[0].bytes[part] = Bytes::from(changed);
-            assert_eq!(summary(&target.store.restore(&extents, &[]).unwrap()), (1, vec![], 1), "{format:?} {part}");
-            assert_eq!(target.store.ledger(&segment(0)).unwrap().len(), 2);
-        }
+    for part in 0..3 {
+        let (mut extents, target) = (packaged(&source(), 0..4), World::new());
+        let mut changed = extents[0].bytes[part].to_vec();
+        changed[9] ^= 1;
+        extents[0].bytes[part] = Bytes::from(changed);
+        assert_eq!(summary(&target.store.restore(&extents, &[]).unwrap()), (1, vec![], 1), "{part}");
+        assert_eq!(target.store.ledger(&segment(0)).unwrap().len(), 2);
     }
 }
 
 /// Returns a store with the extents 0..2 and 2..4, and two more batches. Two tenants take turns.
-fn source(format: DiskFormat) -> World {
-    let world = World::of_format(format);
+fn source() -> World {
+    let world = World::new();
     world.append(&segment(0), 0, &Vec::from_iter((0..6).map(rows)));
     for range in [0..2, 2..4] {
         world.store.seal(&segment(0), range).unwrap();

@@ -14,7 +14,6 @@ use proptest::prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, propte
 
 use super::one_field::OneField;
 use super::world::{ALWAYS, BatchRows, World, at, batches, labels, segment, texts};
-use crate::extent::Sealed;
 use crate::{ScanRequest, Scanned};
 
 fn seconds(start: i64, end: i64) -> TimeRange {
@@ -61,9 +60,9 @@ proptest! {
 
     #[test]
     fn a_scan_returns_the_rows_of_range_and_streams(
-        batches in batches(), from in 0i64..3600, length in 0i64..3600, wanted in 0u8..32, newest_first: bool, cut in 0u32..9, searchable: bool
+        batches in batches(), from in 0i64..3600, length in 0i64..3600, wanted in 0u8..32, newest_first: bool, cut in 0u32..9
     ) {
-        let world = if searchable { World::searchable() } else { World::new() };
+        let world = World::new();
         world.append(&segment(0), 0, &batches);
         let cut = cut.min(u32::try_from(batches.len()).unwrap());
         if cut > 0 {
@@ -120,9 +119,9 @@ proptest! {
 
     #[test]
     fn a_scan_returns_only_lines_that_pass_the_tests(
-        batches in batches(), pieces in vec((any::<usize>(), 0usize..9, any::<bool>(), any::<bool>(), any::<bool>()), 1..4), searchable: bool
+        batches in batches(), pieces in vec((any::<usize>(), 0usize..9, any::<bool>(), any::<bool>(), any::<bool>()), 1..4)
     ) {
-        let world = if searchable { World::searchable() } else { World::new() };
+        let world = World::new();
         let rows: Vec<_> = batches.iter().filter(|batch| batch.tenant == "default").flat_map(|batch| batch.chunks.iter().flatten().zip(batch.texts())).collect();
         let is_even = |line: &[u8]| line.len().is_multiple_of(2);
         // Each test searches for a part of a line that exists.
@@ -218,10 +217,9 @@ proptest! {
     #[test]
     fn entries_that_were_sent_again_count_once(
         batches in batches(), again in vec(any::<usize>(), 0..6), seals in vec(0u32..4, 4),
-        range in (0i64..3600, 0i64..7200), (is_alike, is_settled, needs_lengths, searchable, is_new) in any::<(bool, bool, bool, bool, bool)>()
+        range in (0i64..3600, 0i64..7200), (is_alike, is_settled, needs_lengths, has_tallies) in any::<(bool, bool, bool, bool)>()
     ) {
-        let new = |format| if searchable { World::of_format(format) } else { World::new() };
-        let (world, peer) = (new(crate::DiskFormat::Six), new(crate::DiskFormat::Five));
+        let (world, peer) = (World::new(), World::new());
         let mut sent = batches.clone();
         sent.extend(again.iter().map(|at| batches[at % batches.len()].clone()));
         world.append(&segment(0), 0, &sent);
@@ -230,17 +228,13 @@ proptest! {
         for length in seals {
             let to = (from + length).min(u32::try_from(sent.len()).unwrap());
             if from < to {
-                if is_new {
+                if has_tallies {
                     world.store.seal(&segment(0), from..to).unwrap();
                 } else {
                     let extent = peer.store.seal(&segment(0), from..to).unwrap();
-                    let sealed = Sealed::from_bytes(&peer.store.extent_bytes(&extent.id).unwrap()).unwrap();
-                    // Older nodes wrote no tallies, and even older ones no spans.
-                    let older = sealed.changed(|header| {
-                        header.batch_ids = None;
-                        header.blocks.iter_mut().filter(|_| length % 2 == 1).for_each(|block| block.spans = None);
-                    });
-                    world.store.adopt(&extent.id, &older.to_bytes()).unwrap();
+                    let sealed = peer.store.db().view().sealed(&extent.id).unwrap();
+                    let bare = sealed.changed(|header| header.blocks.iter_mut().for_each(|block| block.tally = None));
+                    world.store.adopt(&extent.id, &bare.to_bytes()).unwrap();
                 }
             }
             from = to;
@@ -318,7 +312,7 @@ fn the_sink_can_end_a_scan() {
 
 #[test]
 fn the_first_rows_of_a_busy_window_do_not_wait_for_all_filters() {
-    let world = World::searchable();
+    let world = World::new();
     let line = |nth: i64| if nth % 2 == 0 { "quokka " } else { "wombat " }.repeat(80);
     let rows = (0..1000).map(|nth| (0, at(nth), Vec::new(), line(nth))).collect();
     world.append(&segment(0), 0, &[BatchRows { tenant: "default", chunks: vec![rows] }]);

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::{Ledger, SegmentSummary};
 use logmesh_base::seq_set::SeqSet;
 use proptest::collection::vec;
@@ -19,7 +18,7 @@ proptest! {
 
     #[test]
     fn a_start_finds_what_the_ledger_has(steps in vec((0..8, 0..2_u32), 10..40)) {
-        let (mut world, mut next) = (World::searchable(), [0, 0]);
+        let (mut world, mut next) = (World::new(), [0, 0]);
         for (step, part) in steps {
             let (id, next) = (segment(part), &mut next[part as usize]);
             match step {
@@ -45,7 +44,7 @@ proptest! {
 
 #[test]
 fn a_start_reads_only_the_ledgers_of_changed_segments() {
-    let world = World::searchable();
+    let world = World::new();
     for part in 0..20 {
         world.append(&segment(part), 0, &vec![BatchRows::plain(0, 0, 1); 1_200]);
         world.store.seal(&segment(part), 0..1_200).unwrap();
@@ -64,13 +63,10 @@ fn a_start_reads_only_the_ledgers_of_changed_segments() {
 }
 
 #[test]
-fn summaries_wait_for_format_seven_and_end_with_it_or_with_a_salvage() {
-    let world = World::of_format(DiskFormat::Six);
+fn summaries_end_with_an_older_format_or_with_a_salvage() {
+    let world = World::new();
     let path = world.directory.path().join("store");
     world.append(&segment(0), 0, &[BatchRows::plain(0, 0, 1)]);
-    summarize(&world);
-    assert!(world.store.settings("summary").unwrap().is_empty());
-    world.store.raise_format(DiskFormat::Seven).unwrap();
     summarize(&world);
     let (world, unsummarized) = check(world);
     assert_eq!(unsummarized, 0);
@@ -79,7 +75,6 @@ fn summaries_wait_for_format_seven_and_end_with_it_or_with_a_salvage() {
     std::fs::write(path.join("FORMAT"), "logmesh store 6\n").unwrap();
     let world = check(world).0;
     world.append(&segment(1), 0, &[BatchRows::plain(0, 0, 1)]);
-    world.store.raise_format(DiskFormat::Seven).unwrap();
     let (world, unsummarized) = check(world);
     assert_eq!(unsummarized, 2);
 

@@ -3,7 +3,6 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use logmesh_base::format::DiskFormat;
 use logmesh_base::record::Labels;
 use logmesh_base::selection::Required;
 use logmesh_base::time::Timestamp;
@@ -98,7 +97,6 @@ fn settings() -> Settings {
 /// Returns an indexed hour whose segments have one line of each of 256 streams, each at a second of its own if there are few.
 fn filled(segments: u32, settings: Settings) -> World {
     let world = World::with(settings);
-    world.store.raise_format(DiskFormat::Seven).unwrap();
     for part in 0..segments {
         let second = |stream: u8| i64::from(256 * part + u32::from(stream)) % 3_600;
         let row = |stream| (stream, at(second(stream)), Vec::new(), format!("line {part} of the stream {stream}"));

@@ -5,7 +5,6 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use logmesh_base::condition::Condition;
-use logmesh_base::format::DiskFormat;
 use logmesh_base::record::{DETECTED_LEVEL, Labels};
 use logmesh_base::segment::{Class, ExtentId, SegmentId};
 use logmesh_base::selection::{Known, Required};
@@ -64,7 +63,7 @@ proptest! {
     ) {
         // This memory needs several passes.
         let settings = Settings { index_bytes_max: 40_000, block_bytes: 1 << 20, ..world().settings };
-        let (world, mut seen, mut expected) = (with(settings, DiskFormat::Seven), BTreeSet::new(), BTreeSet::new());
+        let (world, mut seen, mut expected) = (World::with(settings), BTreeSet::new(), BTreeSet::new());
         for (part, rows) in (0..).zip(pushes) {
             expected.extend(rows.intersection(&seen).map(|(stream, second, _)| (u64::from(*stream), second / 30)));
             seen.extend(rows.clone());
@@ -158,7 +157,7 @@ fn a_listing_has_no_labels_of_a_class_that_is_left_out() {
 #[test]
 fn entries_beyond_the_memory_of_a_comparison_stay_marked() {
     for (index_bytes_max, expected) in [(20_000, vec![(0, 1)]), (200_000, vec![])] {
-        let world = with(Settings { index_bytes_max, block_bytes: 1 << 20, ..world().settings }, DiskFormat::Seven);
+        let world = World::with(Settings { index_bytes_max, block_bytes: 1 << 20, ..world().settings });
         (0..2)
             .for_each(|part| store(&world, part, (0..900).map(|row| (0, at(40), Vec::new(), format!("{part} {row}")))));
         index(&world);
@@ -184,7 +183,7 @@ fn interleaved_pushes_are_counted_and_weighed_from_the_rollups() {
 
 #[test]
 fn a_block_on_a_slow_disk_takes_few_reads() {
-    let world = with(Settings { block_bytes: 4 << 20, ..world().settings }, DiskFormat::Seven);
+    let world = World::with(Settings { block_bytes: 4 << 20, ..world().settings });
     store(&world, 0, (0..40_000).map(|number| (0, at(1), Vec::new(), id_of(number))));
     let view = world.store.db().view();
     let filed = view.extent(&ExtentId { segment: segment(0), from: 0, to: 1 }).unwrap();
@@ -199,7 +198,7 @@ fn a_block_on_a_slow_disk_takes_few_reads() {
 
 #[test]
 fn the_lines_of_a_small_block_on_a_slow_disk_take_one_further_read() {
-    let world = with(Settings { block_bytes: 4 << 20, ..world().settings }, DiskFormat::Seven);
+    let world = World::with(Settings { block_bytes: 4 << 20, ..world().settings });
     let line = |number: u32| Vec::from_iter((0..6).map(|key| format!("k{key}={}", id_of(6 * number + key)))).join(" ");
     store(&world, 0, (0..2_000).map(|number| (0, at(1), Vec::new(), line(number))));
     world.store.db().flush().unwrap();
@@ -229,10 +228,8 @@ fn a_scan_keeps_the_index_of_its_snapshot_while_others_use_the_next() {
 
 #[test]
 fn an_index_serves_the_other_segments_while_one_grows_or_moves() {
-    let (world, _) = filled(with(
-        Settings { extent_file_bytes_min: 1, pack_after: Duration::ZERO, ..world().settings },
-        DiskFormat::Seven,
-    ));
+    let (world, _) =
+        filled(World::with(Settings { extent_file_bytes_min: 1, pack_after: Duration::ZERO, ..world().settings }));
     let check = |expected: [bool; 4]| {
         let cover = world.store.db().view().window_index(hour(), "default").unwrap().cover;
         assert_eq!([0, 1, 2, 3].map(|part| cover.has(&segment(part))), expected);
@@ -304,22 +301,10 @@ fn answers_are_right_without_any_one_page_and_beyond_the_memory_of_an_index() {
         world.store.db().rocks.delete_cf(world.store.db().family(family), key).unwrap();
         KINDS.iter().for_each(|question| compare(&world, question));
     }
-    let (world, _) = filled(with(Settings { index_bytes_max: 30_000, ..world().settings }, DiskFormat::Seven));
+    let (world, _) = filled(World::with(Settings { index_bytes_max: 30_000, ..world().settings }));
     let covered = world.store.db().view().window_index(hour(), "default").unwrap().cover.segments.len();
     assert!((1..4).contains(&covered), "{covered}");
     compare(&world, &ALL);
-}
-
-#[test]
-fn an_index_waits_for_format_seven_and_then_covers_older_extents() {
-    for format in [DiskFormat::Two, DiskFormat::Five, DiskFormat::Six] {
-        let (world, _) = filled(with(world().settings, format));
-        assert!(!has_index(&world));
-        world.store.raise_format(DiskFormat::Seven).unwrap();
-        index(&world);
-        assert!(world.store.db().view().window_index(hour(), "default").is_some());
-        KINDS.iter().for_each(|question| compare(&world, question));
-    }
 }
 
 fn batch() -> impl Strategy<Value = BatchRows> {
@@ -339,16 +324,7 @@ fn batch() -> impl Strategy<Value = BatchRows> {
 }
 
 pub(super) fn world() -> World {
-    with(
-        Settings { disk_reserve_bytes: 0, block_bytes: 300, index_streams_min: 1, ..Settings::default() },
-        DiskFormat::Seven,
-    )
-}
-
-pub(super) fn with(settings: Settings, format: DiskFormat) -> World {
-    let world = World::with(settings);
-    world.store.raise_format(format).unwrap();
-    world
+    World::with(Settings { disk_reserve_bytes: 0, block_bytes: 300, index_streams_min: 1, ..Settings::default() })
 }
 
 /// Stores and indexes four segments of two extents, each with three lines of 25 streams of its own.

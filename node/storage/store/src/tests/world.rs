@@ -4,7 +4,6 @@ use std::sync::mpsc;
 
 use bytes::Bytes;
 use logmesh_base::batch::{BatchFrame, encode};
-use logmesh_base::format::DiskFormat;
 use logmesh_base::id::{BatchId, Boot, JournalId, NodeId};
 use logmesh_base::record::{ChunkWriter, Labels, put_metadata};
 use logmesh_base::segment::{SegmentId, Window};
@@ -18,7 +17,7 @@ use crate::batch::pack;
 use crate::period::Period;
 use crate::{Append, Commit, CommitError, Committed, ScanOutcome, ScanRequest, Scanned, Settings, Store};
 
-/// A store in a temporary directory. It writes format 2 until its format is raised.
+/// A store in a temporary directory.
 pub(super) struct World {
     pub(super) store: Store,
     pub(super) settings: Settings,
@@ -30,22 +29,10 @@ impl World {
         Self::with(Settings { disk_reserve_bytes: 0, block_bytes: 400, ..Settings::default() })
     }
 
-    /// Returns a store that seals extents with searchable blocks.
-    pub(super) fn searchable() -> Self {
-        Self::of_format(DiskFormat::PRESENT)
-    }
-
-    pub(super) fn of_format(format: DiskFormat) -> Self {
-        let world = Self::new();
-        world.store.raise_format(format).unwrap();
-        world
-    }
-
     pub(super) fn with(settings: Settings) -> Self {
         let directory = TempDir::new().unwrap();
         let (store, recovered) = Store::open(&directory.path().join("store"), settings.clone()).unwrap();
         assert!(recovered.segments.is_empty());
-        store.lower_format(DiskFormat::Two).unwrap();
         Self { store, settings, directory }
     }
 

@@ -10,7 +10,6 @@ fn text_queries_over_the_store_equal_queries_over_plain_lines() {
     let directory = TempDir::new().unwrap();
     let settings = Settings { disk_reserve_bytes: 0, ..Settings::default() };
     let store = Store::open(&directory.path().join("store"), settings).unwrap().0;
-    store.raise_format(DiskFormat::PRESENT).unwrap();
     let cases = if std::env::var_os("PROPTEST_CASES").is_some() { Config::default().cases } else { CASES };
     let part = std::cell::Cell::new(0);
     let case = Just(()).prop_perturb(|(), random| Choices(random).case());
