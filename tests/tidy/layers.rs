@@ -191,6 +191,6 @@ const QUERY: Layers = &[
     ("service", "horizon service passes discarded repeated slices"),
     (
         "queries",
-        "evaluate fitting overview ahead counts largest line grafana costs matching words drift export join experiment quality",
+        "evaluate fitting overview ahead counts largest line grafana costs matching words drift export missed join experiment quality",
     ),
 ];

@@ -12,6 +12,7 @@ pub(super) mod fields;
 mod interim;
 pub(super) mod labels;
 pub(super) mod line;
+pub(super) mod missed;
 pub(super) mod patterns;
 pub(super) mod preview;
 pub(super) mod quality;

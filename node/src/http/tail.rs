@@ -172,7 +172,8 @@ async fn follow(
     sink: &mut SplitSink<WebSocket, Message>,
     mut stream: SplitStream<WebSocket>,
 ) -> End {
-    let plan = match request.plan(request.start, Direction::Forward, u32::MAX) {
+    // `start` limits only the stored entries. A new one is sent whatever its date.
+    let plan = match request.plan(Timestamp::default(), Direction::Forward, u32::MAX) {
         Ok(plan) => plan,
         Err(refused) => return End::Failed(refused.to_string()),
     };

@@ -114,7 +114,8 @@ impl QueryService {
         Ok(part.clone())
     }
 
-    async fn export(
+    /// Lists the batches of `range`, or reads a page of them. Returns the answer of each scan.
+    pub(super) async fn export(
         &self,
         (scope, tenant): (&Scope, &str),
         log: LogExpr,

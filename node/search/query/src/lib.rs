@@ -38,6 +38,7 @@ mod local;
 mod mask;
 mod matched;
 mod matching;
+mod missed;
 mod open_streams;
 mod overview;
 mod pacing;

@@ -20,6 +20,7 @@ pub mod limits;
 pub mod manual;
 pub mod matching;
 pub mod members;
+pub mod missed;
 pub mod objects;
 mod open_enum;
 pub mod problems;

@@ -8,6 +8,7 @@ use logmesh_api::alerts::preview;
 use logmesh_api::costs::{self, Costs};
 use logmesh_api::export::{EXPORT_PATH, Export, HOURS_PATH, Hours, ROWS_PATH};
 use logmesh_api::matching::{self, Matching};
+use logmesh_api::missed::{self, Missed};
 use logmesh_api::slices::SEARCH_PATH;
 use logmesh_api::status::{self, Member, Segment, Status};
 use logmesh_api::tokens::{Identity, WHOAMI_PATH};
@@ -222,6 +223,10 @@ fn exports() -> Vec<Route> {
                 typed::<u32>("sample", "Returns all fields, of one row in this many."),
             ])
             .gives(BINARY),
+        query(missed::PATH, read::missed::missed, "read_missed_entries")
+            .about("Returns the entries that have arrived since a cursor, for `logmesh tail`.")
+            .with(&[LOG, text("cursor", "The value in the previous answer.")])
+            .gives(json::<Missed>()),
     ]
 }
 

@@ -8,6 +8,7 @@ mod columnar;
 mod detect;
 mod dictionary;
 mod encoding;
+mod entry;
 mod files;
 mod page;
 mod schema;
@@ -21,6 +22,7 @@ use logmesh_base::varint::VarintError;
 use thiserror::Error;
 
 pub use detect::Detector;
+pub use entry::{Entry, entries};
 pub use files::{Files, Format, Written};
 pub use page::{Head, Row, STANDARD_FIELDS};
 pub use schema::{Column, FIELDS_MAX, Kind, Schema, Units, is_key, label_name};

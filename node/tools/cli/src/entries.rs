@@ -67,6 +67,11 @@ impl Entry {
 }
 
 impl StreamEntries {
+    /// Returns a stream with one entry.
+    pub(super) fn of_one(stream: BTreeMap<String, String>, nanos: String, line: String) -> Self {
+        Self { stream, values: vec![Entry { nanos, line, categories: Categories::default() }] }
+    }
+
     /// Returns the number of entries.
     pub(super) fn len(&self) -> usize {
         self.values.len()
@@ -77,9 +82,9 @@ impl StreamEntries {
         self.values.iter().map(|entry| entry.nanos.parse().unwrap_or(0))
     }
 
-    /// Removes the entries for which `keeps` returns false. It gets the labels, the nanoseconds since 1970 and the line.
-    pub(super) fn retain(&mut self, mut keeps: impl FnMut(&BTreeMap<String, String>, i64, &str) -> bool) {
-        self.values.retain(|entry| keeps(&entry.labels(&self.stream), entry.nanos.parse().unwrap_or(0), &entry.line));
+    /// Removes the entries with this time, in nanoseconds since 1970.
+    pub(super) fn remove_time(&mut self, nanos: i64) {
+        self.values.retain(|entry| entry.nanos.parse().unwrap_or(0) != nanos);
     }
 }
 

@@ -19,7 +19,6 @@ use logmesh_settings::config::{parse_duration, show_duration};
 
 use self::error::located;
 use self::hints::Asked;
-pub(super) use self::pages::read_forward;
 use self::pages::{Edge, PAGE_ENTRIES_MAX, Pages};
 pub(super) use self::replies::get_when_ready;
 use self::replies::{Found, Part, Replies, Reply, Request, Route, Summary};

@@ -1,34 +1,35 @@
-//! `logmesh tail`: follows a log query over a WebSocket of Loki's API. Reconnects if the node restarts, and then queries the
-//! entries that it has missed.
+//! `logmesh tail`: follows a log query over a WebSocket of Loki's API, and reconnects if the node restarts. A cursor by arrival
+//! brings the entries that the connection has not.
 
-mod position;
+mod printed;
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use logmesh_api::missed::{self, Missed, MissedEntry};
 use logmesh_settings::config::{parse_duration, show_duration};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tungstenite::Message;
 
-use self::position::{Position, Source};
+use self::printed::{ENTRIES_MAX, Printed};
 use super::client::{Client, ClientError, Target, WebSocket};
 use super::entries::{self, Direction, Output, StreamEntries};
 use super::node_names::NodeNames;
 use super::output::{Paint, human_count, stdout, warn};
 use super::period::now;
+use super::query::ANSWER_TIMEOUT;
 use super::query::error::located;
-use super::query::{ANSWER_TIMEOUT, read_forward};
 use super::shortening::Shortening;
 use super::words::{Searching, aloud, is_words};
 use super::{Exit, Failure};
 
 /// Prints new log entries of all nodes as they arrive.
 ///
-/// After a lost connection, it prints the missed entries. These may be dated up to 30 minutes, or 100,000 entries, before the
-/// newest printed one.
+/// After a lost connection, it prints the entries that have arrived meanwhile, whatever their dates.
 #[derive(Debug, Args)]
 pub(super) struct Tail {
     /// The entries to print, in words, such as 'timeout -health', or in LogQL, such as '{app="web"} |= "error"'
@@ -81,22 +82,47 @@ struct Session<'a> {
     /// The client for queries.
     client: &'a Client,
     logql: &'a str,
-    position: Position,
-    began_nanos: i64,
-    /// Whether the node has sent an entry.
-    has_begun: bool,
+    printed: Printed,
+    /// All entries that have arrived before it are printed. `None` until a node has returned one.
+    cursor: Option<String>,
+    /// When the next round of requests for missed entries begins.
+    round_at: Instant,
+    /// The pause before a round that has failed is repeated.
+    retry_pause: Duration,
+    /// Whether the last round may have left out entries.
+    has_gaps: bool,
+    /// The warnings of rounds that the user has last seen.
+    told: Vec<String>,
 }
 
 /// A message from the node.
 #[derive(Debug, Deserialize)]
 struct Frame {
     #[serde(default)]
-    streams: Vec<StreamEntries>,
+    streams: Vec<FrameStream>,
     #[serde(default)]
     dropped_entries: Option<Vec<IgnoredAny>>,
     /// Reasons why entries may be missing. Loki does not send this field.
     #[serde(default)]
     warnings: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct FrameStream {
+    stream: BTreeMap<String, String>,
+    values: Vec<FrameEntry>,
+}
+
+/// The time, the line and the further values of an entry.
+#[derive(Debug, Deserialize)]
+struct FrameEntry(String, String, #[serde(default)] Categories);
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Categories {
+    #[serde(rename = "structuredMetadata")]
+    metadata: BTreeMap<String, String>,
+    parsed: BTreeMap<String, String>,
 }
 
 impl Tail {
@@ -115,34 +141,30 @@ impl Follow<'_> {
         if self.delay_for.as_secs() > 5 || self.delay_for.subsec_nanos() > 0 {
             return Err(Failure::Usage("--delay-for must be a whole number of seconds, at most 5".to_owned()));
         }
-        let (mut client, mut reader) = (self.target.client(CONNECT_TIMEOUT)?, self.target.client(ANSWER_TIMEOUT)?);
-        let logql = &self.logql()?;
-        // The user has not asked for the fields that the translation of words extracts.
-        client.categorizes = logql.as_str() != self.typed;
-        reader.categorizes = client.categorizes;
-        let (start, began_nanos) = (now().saturating_sub(self.since).as_nanos(), now().as_nanos());
-        let position = Position::new(if self.limit == 0 { began_nanos } else { start });
-        let mut session = Session { follow: self, client: &reader, logql, position, began_nanos, has_begun: false };
+        let (mut client, reader) = (self.target.client(CONNECT_TIMEOUT)?, self.target.client(ANSWER_TIMEOUT)?);
+        client.categorizes = true;
+        let (logql, start) = (&self.logql()?, now().saturating_sub(self.since).as_nanos());
+        let mut session = Session::begin(self, &reader, logql);
         let mut socket = self.connect(&client, logql, start, self.limit).map_err(|error| located(logql, error))?;
         let mut told = String::new();
         loop {
             let connected_at = Instant::now();
-            let lost = session.show(&mut socket, !told.is_empty())?;
-            let start = session.position.resume(Source::Connection, now().as_nanos());
-            // A node can accept connections and close each of them at once. Give its reason only once.
-            if lost != told || connected_at.elapsed() > RECONNECT_MAX {
-                let from = entries::local_time(start);
-                warn(&format!("the connection was lost ({lost}); connecting again, for entries dated {from} or later"));
-                told = lost;
+            if let Some(lost) = session.show(socket)? {
+                // A node can accept connections and close each of them at once. Give its reason only once.
+                if lost != told || connected_at.elapsed() > RECONNECT_MAX {
+                    warn(&format!("the connection was lost ({lost}); connecting again"));
+                    told = lost;
+                }
+                sleep(RECONNECT_PAUSE);
             }
-            sleep(RECONNECT_PAUSE);
             let gave_up = Instant::now() + RECONNECT_MAX;
             socket = loop {
-                match self.connect(&client, logql, start, self.limit) {
+                match self.connect(&client, logql, now().as_nanos(), 0) {
                     Err(error) if is_passing(&error) && Instant::now() < gave_up => sleep(RECONNECT_PAUSE),
                     connected => break connected?,
                 }
             };
+            session.on_connected();
         }
     }
 
@@ -163,81 +185,132 @@ impl Follow<'_> {
     }
 }
 
-impl Session<'_> {
-    /// Prints entries until the connection is lost, after the missed ones if the tail `is_behind`. Returns the reason.
-    fn show(&mut self, socket: &mut WebSocket, mut is_behind: bool) -> Result<String, Failure> {
+impl<'a> Session<'a> {
+    /// Takes a cursor for the present.
+    fn begin(follow: &'a Follow<'a>, client: &'a Client, logql: &'a str) -> Self {
+        let (printed, cursor, has_gaps, told) = Default::default();
+        let (round_at, retry_pause) = (Instant::now(), RETRY_PAUSE_MIN);
+        let mut session = Self { follow, client, logql, printed, cursor, round_at, retry_pause, has_gaps, told };
+        session.cursor = session.ask().ok().map(|missed| missed.cursor);
+        // The older entries come first.
+        session.round_at = Instant::now() + follow.delay_for + RETRY_PAUSE_MIN;
+        session
+    }
+
+    fn on_connected(&mut self) {
+        self.printed.on_connected();
+        self.round_at = Instant::now();
+        if self.cursor.is_none() {
+            warn("the entries that have arrived meanwhile are missing, because the node could not mark a position");
+        }
+    }
+
+    /// Prints entries until the connection is lost, and returns the reason. Returns `None` if the tail needs a new connection.
+    fn show(&mut self, mut socket: WebSocket) -> Result<Option<String>, Failure> {
         let mut warned = Vec::new();
-        loop {
-            if std::mem::take(&mut is_behind) {
-                match self.catch_up() {
-                    Ok(warnings) if warnings.is_empty() => {}
-                    Ok(warnings) => tell(&warned, &warnings, &NodeNames::of(self.client, self.follow.tenant)),
-                    Err(Failure::Client(error)) if is_passing(&error) => return Ok(error.to_string()),
-                    Err(Failure::Client(error)) => warn(&format!("entries may be missing: {error}")),
-                    Err(failure) => return Err(failure),
-                }
-            }
-            let text = match socket.read() {
-                Ok(Message::Text(text)) => text,
+        while !self.printed.needs_new_connection {
+            match socket.read() {
+                Ok(Message::Text(text)) => match serde_json::from_str(&text) {
+                    Ok(frame) => self.on_frame(frame, &mut warned)?,
+                    Err(_) => return Ok(Some("the node sent a message that cannot be read".to_owned())),
+                },
                 Ok(Message::Close(frame)) => {
                     let said = frame.map(|frame| frame.reason.to_string()).filter(|reason| !reason.is_empty());
-                    return Ok(said.unwrap_or_else(|| "the node closed it".to_owned()));
+                    return Ok(said.or_else(|| Some("the node closed it".to_owned())));
                 }
-                // Ignore these messages. The next read also answers pings.
-                Ok(Message::Ping(_) | Message::Pong(_) | Message::Binary(_) | Message::Frame(_)) => continue,
-                Err(error) => return Ok(error.to_string()),
-            };
-            let Ok(frame) = serde_json::from_str::<Frame>(&text) else {
-                return Ok("the node sent a message that cannot be read".to_owned());
-            };
-            self.skip_older(&frame.streams);
-            self.print(Source::Connection, frame.streams)?;
-            if frame.warnings != warned {
-                tell(&warned, &frame.warnings, &NodeNames::of(self.client, self.follow.tenant));
-                // The node itself sends only the latest entries of a node that returns.
-                is_behind = frame.warnings.len() < warned.len();
-                warned = frame.warnings;
+                // The next read answers pings. The node sends the first one as soon as it follows all nodes.
+                Ok(Message::Ping(_) | Message::Pong(_) | Message::Binary(_) | Message::Frame(_)) => {}
+                Err(error) => return Ok(Some(error.to_string())),
             }
-            let dropped = frame.dropped_entries.map_or(0, |dropped| dropped.len());
-            if dropped > 0 {
-                let count = human_count(dropped as u64);
-                warn(&format!(
-                    "at least {count} entries were left out, because they arrived faster than they could be printed"
-                ));
+            let is_full = !self.has_gaps && self.printed.unconfirmed() >= ENTRIES_MAX / 2;
+            if is_full || Instant::now() >= self.round_at {
+                self.catch_up(&warned)?;
             }
         }
+        Ok(None)
     }
 
-    /// Keeps later queries from returning the older entries that `--limit` may have left out before the first frame.
-    fn skip_older(&mut self, streams: &[StreamEntries]) {
-        let Some(oldest) = streams.iter().flat_map(StreamEntries::times).min() else { return };
-        let count = streams.iter().map(StreamEntries::len).sum::<usize>() as u64;
-        if !std::mem::replace(&mut self.has_begun, true) && count >= self.follow.limit.min(FRAME_ENTRIES_MAX) {
-            self.position.skip_to(oldest.min(self.began_nanos));
+    fn on_frame(&mut self, frame: Frame, warned: &mut Vec<String>) -> Result<(), Failure> {
+        let entries =
+            frame.streams.into_iter().flat_map(|FrameStream { stream, values }| {
+                values.into_iter().map(move |FrameEntry(timestamp, line, Categories { metadata, parsed })| {
+                    MissedEntry { timestamp, stream: stream.clone(), line, metadata, parsed, key: String::new() }
+                })
+            });
+        self.print(entries)?;
+        let dropped = frame.dropped_entries.map_or(0, |dropped| dropped.len());
+        if dropped > 0 && self.cursor.is_none() {
+            let count = human_count(dropped as u64);
+            warn(&format!(
+                "at least {count} entries were left out, because they arrived faster than they could be printed"
+            ));
         }
+        // The connection brings only the latest entries of a node that returns.
+        if dropped > 0 || frame.warnings.len() < warned.len() {
+            self.round_at = Instant::now();
+        }
+        if frame.warnings != *warned {
+            tell(warned, &frame.warnings, &NodeNames::of(self.client, self.follow.tenant));
+            *warned = frame.warnings;
+        }
+        Ok(())
     }
 
-    /// Prints the stored entries that the tail has missed. Returns why some may still be missing.
-    fn catch_up(&mut self) -> Result<Vec<String>, Failure> {
-        let (client, query) = (self.client, (self.logql, self.follow.tenant));
-        let mut read = |end| {
-            let start = self.position.resume(Source::Query, now().as_nanos());
-            read_forward(client, query, (start, end), |streams| self.print(Source::Query, streams))
-        };
-        match read(Some(now().saturating_add(AHEAD_MAX).as_nanos())) {
-            // The tenant may have a limit for the range of a query.
-            Err(Failure::Client(ClientError::Refused { status: 400, .. })) => read(None),
-            outcome => outcome,
+    /// Runs a round: prints the entries that have arrived since the cursor, and that the connection has not brought.
+    fn catch_up(&mut self, warned: &[String]) -> Result<(), Failure> {
+        let (mut gaps, mut more) = (Vec::new(), true);
+        while more {
+            let missed =
+                self.ask().unwrap_or_else(|error| Missed { warnings: vec![error.to_string()], ..Missed::default() });
+            self.print(missed.entries)?;
+            self.cursor = Some(missed.cursor).filter(|cursor| !cursor.is_empty()).or(self.cursor.take());
+            let new = Vec::from_iter(missed.warnings.into_iter().filter(|warning| !gaps.contains(warning)));
+            gaps.extend(new);
+            more = missed.more;
         }
+        // The connection has named the nodes that are away. Without a cursor, each lost connection has a warning.
+        if gaps != self.told && warned.is_empty() && self.cursor.is_some() {
+            tell(
+                &std::mem::replace(&mut self.told, gaps.clone()),
+                &gaps,
+                &NodeNames::of(self.client, self.follow.tenant),
+            );
+        }
+        if gaps.is_empty() {
+            self.printed.on_complete_round();
+            if std::mem::take(&mut self.printed.may_repeat) {
+                warn("entries may have been printed twice while others were missing");
+            }
+            (self.round_at, self.retry_pause) = (Instant::now() + ROUND_PAUSE, RETRY_PAUSE_MIN);
+        } else {
+            (self.round_at, self.retry_pause) =
+                (Instant::now() + self.retry_pause, ROUND_PAUSE.min(2 * self.retry_pause));
+        }
+        self.has_gaps = !gaps.is_empty();
+        Ok(())
+    }
+
+    fn ask(&self) -> Result<Missed, ClientError> {
+        let parameters = [("query", self.logql)].into_iter().chain(self.cursor.as_deref().map(|it| ("cursor", it)));
+        let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
+        let tenant = self.follow.tenant.map(|tenant| ("X-Scope-OrgID", tenant));
+        let headers = Vec::from_iter(tenant.into_iter().chain([("Content-Type", "application/x-www-form-urlencoded")]));
+        self.client.post(missed::PATH, &[], &headers, form.as_bytes())?.accepted(self.client)?.json(self.client)
     }
 
     /// Prints those entries that are new.
-    fn print(&mut self, source: Source, mut streams: Vec<StreamEntries>) -> Result<(), Failure> {
-        for stream in &mut streams {
-            stream.retain(|labels, nanos, line| self.position.is_new(source, labels, nanos, line));
-        }
-        self.position.trim();
-        let Follow { output, shortening, .. } = *self.follow;
+    fn print(&mut self, entries: impl IntoIterator<Item = MissedEntry>) -> Result<(), Failure> {
+        let Follow { output, shortening, typed, .. } = *self.follow;
+        // The user has not asked for the fields that the translation of words extracts.
+        let shows_parsed = self.logql == typed;
+        let streams =
+            Vec::from_iter(entries.into_iter().filter(|entry| self.printed.is_new(entry)).map(|mut entry| {
+                entry
+                    .stream
+                    .extend(entry.metadata.into_iter().chain(entry.parsed.into_iter().filter(|_| shows_parsed)));
+                StreamEntries::of_one(entry.stream, entry.timestamp, entry.line)
+            }));
+        self.printed.trim();
         let mut out = io::BufWriter::new(stdout().with_colours(output == Output::Default));
         entries::print(&mut out, &streams, (Direction::Forward, u64::MAX), (output, Paint::stdout()), shortening)?;
         out.flush()?;
@@ -265,10 +338,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to try to reconnect.
 const RECONNECT_MAX: Duration = Duration::from_secs(60);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
-/// Maximum entries in a frame of a node.
-const FRAME_ENTRIES_MAX: u64 = 1_000;
-/// How far ahead a tail looks for missed entries: the greatest `limits.future_max`.
-const AHEAD_MAX: Duration = Duration::from_hours(24);
+/// Maximum time between two rounds. It limits what a round after a lost connection must read.
+const ROUND_PAUSE: Duration = Duration::from_mins(10);
+/// The first pause before a round that has failed is repeated.
+const RETRY_PAUSE_MIN: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
@@ -279,7 +352,7 @@ mod tests {
         for dropped in ["", ",\"dropped_entries\":null", ",\"dropped_entries\":[]"] {
             let text = format!("{{\"streams\":[{{\"stream\":{{\"a\":\"b\"}},\"values\":[[\"7\",\"x\"]]}}]{dropped}}}");
             let frame: Frame = serde_json::from_str(&text).unwrap();
-            assert_eq!(Vec::from_iter(frame.streams[0].times()), [7]);
+            assert_eq!(frame.streams[0].values[0].0, "7");
             assert_eq!(frame.dropped_entries.map_or(0, |dropped| dropped.len()), 0);
         }
     }

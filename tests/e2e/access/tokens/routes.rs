@@ -95,7 +95,8 @@ fn other_tenants_change_no_answer() {
     let [shop, idle] = ["shop", "idle"]
         .map(|tenant| admin.with_token(&create(&mesh.nodes[0], &format!("--right read --tenant {tenant}"))));
     let mut reads = routes(&admin);
-    let has_times = |path: &str| ["/status", "/members", "/export/hours"].iter().any(|name| path.ends_with(name));
+    let has_times =
+        |path: &str| ["/status", "/members", "/export/hours", "/tail/missed"].iter().any(|name| path.ends_with(name));
     reads.retain(|(path, right)| right == "read" && !has_times(path));
     let ask = |client, path: &str, more: &str| answer(client, &(sample.target(path, "{app=`a`}") + more));
     let answers = || Vec::from_iter(reads.iter().map(|(path, _)| (path, ask(&shop, path, "&tenant=shop"))));
@@ -274,6 +275,7 @@ const WITHOUT_STORED_LOGS: &[&str] = &[
     "/members",
     "/hosts",
     "/tail",
+    "/tail/missed",
     "/views",
     "/owners",
     "/dashboards",

@@ -4,10 +4,9 @@
 
 use logmesh_protocol::time::TimeRange;
 
-use super::super::Failure;
-use super::super::client::{Client, ClientError};
+use super::super::client::ClientError;
 use super::super::entries::{Direction, StreamEntries};
-use super::replies::{Found, Part, Reply, Request, Route};
+use super::replies::{Found, Part, Reply, Request};
 
 /// The entries of a log query that have not been read yet.
 pub(super) struct Pages<'a> {
@@ -42,7 +41,7 @@ impl<'a> Pages<'a> {
         if let Found::Streams(streams) = &mut reply.data.found
             && let Some(edge) = self.last_time(streams).filter(|_| !is_last)
         {
-            streams.iter_mut().for_each(|stream| stream.retain(|_, time, _| time != edge));
+            streams.iter_mut().for_each(|stream| stream.remove_time(edge));
             let is_one_time = reply.data.found.len() == 0;
             if is_one_time {
                 // A node returns more entries than usual for a single nanosecond.
@@ -105,33 +104,6 @@ impl Edge {
         pages.request.limit = self.count + 1;
         while !pages.next()?.state.done {}
         Ok(pages.request.limit == 0)
-    }
-}
-
-/// Passes all entries of a log query to `each`, page by page, the oldest first. Without an `end`, the range ends at the present
-/// time of the node. Returns why entries may be missing.
-pub(crate) fn read_forward(
-    client: &Client,
-    (logql, tenant): (&str, Option<&str>),
-    (start, end): (i64, Option<i64>),
-    mut each: impl FnMut(Vec<StreamEntries>) -> Result<(), Failure>,
-) -> Result<Vec<String>, Failure> {
-    let parameters = &[("query", logql.to_owned()), ("direction", "forward".to_owned())];
-    let request =
-        Request { client, route: Route::Range, wants_interim: false, parameters, tenant, limit: u64::MAX, spare: 0 };
-    let (mut pages, mut warnings) =
-        (Pages { request, direction: Direction::Forward, start, end, page_max: PAGE_ENTRIES_MAX }, Vec::new());
-    loop {
-        let reply = pages.next()?;
-        if !reply.state.complete {
-            warnings = reply.warnings;
-        }
-        if let Found::Streams(streams) = reply.data.found {
-            each(streams)?;
-        }
-        if reply.state.done {
-            return Ok(warnings);
-        }
     }
 }
 
