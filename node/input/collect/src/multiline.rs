@@ -31,8 +31,8 @@ pub trait Joinable {
     fn text(&self) -> &str;
     /// Appends a line feed and `line`.
     fn append(&mut self, line: Self);
-    /// Notes that this is only a part of a record.
-    fn mark_cut(&mut self) {}
+    /// Notes that this part of a record continues in `rest`.
+    fn mark_cut(&mut self, rest: &mut Self);
 }
 
 /// Joins the lines of one stream. The result depends only on the lines since the beginning of the unfinished record.
@@ -173,8 +173,7 @@ impl<T: Joinable> Joiner<T> {
         if record.text().len() + line.text().len() < RECORD_BYTES_MAX {
             return record.append(line);
         }
-        record.mark_cut();
-        line.mark_cut();
+        record.mark_cut(&mut line);
         finished.extend(self.record.replace(line));
     }
 }
@@ -182,16 +181,6 @@ impl<T: Joinable> Joiner<T> {
 impl<T> Default for Joiner<T> {
     fn default() -> Self {
         Self { record: None, held: Vec::new(), phase: Phase::Text }
-    }
-}
-
-impl Joinable for String {
-    fn text(&self) -> &str {
-        self
-    }
-
-    fn append(&mut self, line: Self) {
-        self.extend(["\n", &line]);
     }
 }
 

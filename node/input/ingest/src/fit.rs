@@ -75,6 +75,35 @@ fn fitted(chunk: &Chunk<'_>, window: Window, limits: &Limits, splits: bool) -> V
     full
 }
 
+/// The sides on which a collected record continues in another one, which the rules may not see together with it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CutAt {
+    /// Whether an earlier record has its beginning.
+    pub start: bool,
+    /// Whether a later record has its rest.
+    pub end: bool,
+}
+
+impl CutAt {
+    /// The name of the metadata.
+    pub const NAME: &str = "cut_at";
+
+    /// Reads the value of the metadata.
+    pub fn parse(value: &str) -> Self {
+        Self { start: matches!(value, "start" | "both"), end: matches!(value, "end" | "both") }
+    }
+
+    /// Returns the value of the metadata, unless the record is whole.
+    pub fn value(self) -> Option<&'static str> {
+        match (self.start, self.end) {
+            (false, false) => None,
+            (true, false) => Some("start"),
+            (false, true) => Some("end"),
+            (true, true) => Some("both"),
+        }
+    }
+}
+
 /// The metadata of a collected record that is only a part of the original.
 pub const PIECE: (&str, &str) = ("cut", "true");
 /// The size up to which collection joins the parts of a line, so that the rules see it whole.

@@ -48,7 +48,7 @@ pub use adapted::Adapted;
 pub use body::{BodyError, Form, SNAPPY_FRAMES_MAGIC, decompress};
 pub use cut::{MARK as CUT_MARK, pieces};
 pub use entries::Arrival;
-pub use fit::{JOINED_BYTES_MAX, PIECE, decode_unsplit};
+pub use fit::{CutAt, JOINED_BYTES_MAX, PIECE, decode_unsplit};
 pub use labels::{is_name as is_label_name, with_service_name};
 pub use level::{LEVEL_SCAN_BYTES, with_first_level};
 pub use limits::{Limits, LimitsError};

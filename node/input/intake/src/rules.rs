@@ -3,6 +3,7 @@
 
 mod cells;
 mod condition;
+mod encoded;
 mod forwarded;
 pub mod idle;
 mod password;
@@ -10,6 +11,7 @@ mod pattern;
 pub mod reach;
 mod sample;
 pub(crate) mod seams;
+mod unfinished;
 
 use std::borrow::Cow;
 use std::cmp::Reverse;

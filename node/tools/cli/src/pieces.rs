@@ -7,7 +7,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use logmesh_collect::{Joiner, Multiline};
+use logmesh_collect::{Joinable, Joiner, Multiline};
+use logmesh_ingest::PIECE;
 use logmesh_ingest::table::{Columns, Header, Row, Rows};
 use logmesh_ingest::text::{Encoding, Splitter};
 
@@ -29,9 +30,23 @@ pub(super) struct Piece {
     pub(super) records: Vec<String>,
     /// The columns of the records that are rows, up to the last of these.
     columns: Vec<Option<Arc<Columns>>>,
+    /// The records that are parts of a longer one, by their indexes.
+    parts: Vec<(usize, Part)>,
     /// Number of lines that are not valid in the encoding.
     pub(super) misencoded: u64,
 }
+
+/// The place of a record in one that is too long to be joined.
+#[derive(Clone, Copy, Debug)]
+struct Part {
+    /// A hash of the first part, so that a repeated push has equal records.
+    id: u128,
+    ordinal: u64,
+    is_last: bool,
+}
+
+/// A line, or several that are joined.
+struct Joined(String, Option<Part>);
 
 /// The pieces of one source, which a separate thread reads.
 pub(super) struct Pieces {
@@ -42,7 +57,7 @@ pub(super) struct Pieces {
     full_bytes: usize,
     splitter: Splitter,
     rows: Rows,
-    joiner: Joiner<String>,
+    joiner: Joiner<Joined>,
     /// Number of lines longer than [`LINE_BYTES_MAX`], which are skipped.
     pub(super) lines_left_out: u64,
     leaving_out: bool,
@@ -53,13 +68,50 @@ impl Piece {
     /// Returns the values of each record.
     pub(super) fn rows(&self) -> Vec<Row<'_>> {
         let columns = self.columns.iter().map(Option::as_deref).chain(std::iter::repeat(None));
-        columns.zip(&self.records).map(|(columns, record)| Row::of(columns, record)).collect()
+        let mut rows = Vec::from_iter(columns.zip(&self.records).map(|(columns, record)| Row::of(columns, record)));
+        // These are the marks of Docker, by which rules find the neighbours of a part.
+        for (at, Part { id, ordinal, is_last }) in &self.parts {
+            rows[*at].fields.extend([
+                (PIECE.0, PIECE.1.into()),
+                ("partial_id", format!("{id:032x}").into()),
+                ("partial_last", is_last.to_string().into()),
+                ("partial_message", "true".into()),
+                ("partial_ordinal", ordinal.to_string().into()),
+            ]);
+        }
+        rows
+    }
+
+    /// Adds the records that `join` finishes.
+    fn add_joined(&mut self, join: impl FnOnce(&mut Vec<Joined>)) {
+        let mut finished = Vec::new();
+        join(&mut finished);
+        for Joined(text, part) in finished {
+            self.parts.extend(part.map(|part| (self.records.len(), part)));
+            self.records.push(text);
+        }
     }
 
     fn add_row(&mut self, columns: Arc<Columns>, row: String) {
         self.columns.resize(self.records.len(), None);
         self.columns.push(Some(columns));
         self.records.push(row);
+    }
+}
+
+impl Joinable for Joined {
+    fn text(&self) -> &str {
+        &self.0
+    }
+
+    fn append(&mut self, line: Self) {
+        self.0.extend(["\n", &line.0]);
+    }
+
+    fn mark_cut(&mut self, rest: &mut Self) {
+        let id = || u128::from_le_bytes(logmesh_protocol::codec::digest(self.0.as_bytes()));
+        let part = self.1.unwrap_or_else(|| Part { id: id(), ordinal: 1, is_last: true });
+        (self.1, rest.1) = (Some(Part { is_last: false, ..part }), Some(Part { ordinal: part.ordinal + 1, ..part }));
     }
 }
 
@@ -117,18 +169,18 @@ impl Pieces {
             }
             piece.misencoded += u64::from(line.is_misencoded);
             let is_row = self.rows.add(&line.text, |columns, row| {
-                self.reading.multiline.iter().for_each(|multiline| self.joiner.finish(multiline, &mut piece.records));
+                self.reading.multiline.iter().for_each(|rule| piece.add_joined(|all| self.joiner.finish(rule, all)));
                 piece.add_row(columns, row);
             });
             match &self.reading.multiline {
                 _ if is_row => {}
-                Some(multiline) => self.joiner.add(multiline, line.text.into_owned(), &mut piece.records),
+                Some(rule) => piece.add_joined(|all| self.joiner.add(rule, Joined(line.text.into_owned(), None), all)),
                 None if line.is_blank() => {}
                 None => piece.records.push(line.text.into_owned()),
             }
         }
         if let Some(multiline) = self.reading.multiline.as_ref().filter(|_| self.ended || is_quiet) {
-            self.joiner.finish(multiline, &mut piece.records);
+            piece.add_joined(|all| self.joiner.finish(multiline, all));
         }
         if self.ended || is_quiet {
             self.rows.finish(|columns, row| piece.add_row(columns, row));

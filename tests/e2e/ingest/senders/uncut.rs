@@ -167,6 +167,68 @@ fn rules_see_a_collected_line_before_it_is_split() {
 }
 
 #[test]
+fn rules_read_across_the_parts_of_a_pushed_record() {
+    let (_turn, host) = (Weight::Light.turn(), Host::new());
+    let (_directory, node, _) = start(&[], |plan| plan);
+    let client = &node.client();
+    client.run(&["rules", "add", "key", "--redact", "--regex", KEY, "--yes"]);
+    // A key spans most cuts, and the file needs several requests.
+    host.append(
+        "a.log",
+        &format!("first\n{}last\n", " BEGIN\n LEAK one\n LEAK two\n LEAK three\n END kept\n".repeat(30_000)),
+    );
+    client.run(&["push", &host.path("a.log"), "--label", "app=a", "--multiline", "^[a-z]"]);
+    let stored = stored(client);
+    assert!(!stored.contains("LEAK") && stored.matches("kept").count() > 29_500, "{}", stored.matches("LEAK").count());
+}
+
+#[test]
+fn rules_read_across_a_restart_within_a_collected_record() {
+    let _turn = Weight::Light.turn();
+    let joined = format!("first{}\n BEGIN\n{}", "\n x".repeat(43_000), " LEAK LEAK\n".repeat(400));
+    let long = format!("first{} password: LEAK", "y".repeat((4 << 20) - "first password: ".len()));
+    for (multiline, before, after) in [("^[a-z]", joined, " END"), ("none", long, &*" z".repeat(200))] {
+        let host = Host::new();
+        let job = format!("name = 'a'\npaths = ['{}']\nmultiline = '{multiline}'", host.path("in/*.log"));
+        host.append("logmesh.toml", &format!("[[collect.jobs]]\n{job}\nmultiline_timeout = '1m'\n"));
+        let mut node = host.plan().set("LOGMESH_CONFIG", &host.path("logmesh.toml")).start();
+        node.wait_ready();
+        let client = &node.client();
+        add_rules(client, "a");
+        client.run(&["rules", "add", "key", "--redact", "--regex", KEY, "--yes"]);
+        let wait_for = |text| eventually(LONG_TIMEOUT, text, || stored(client).contains(text).then_some(()));
+        host.append("in/a.log", &before);
+        wait_for("first");
+        node.kill9();
+        host.append("in/a.log", &format!("{after} last words\nnext\n"));
+        node.restart();
+        wait_for("last words");
+        assert_eq!(stored(client).matches("LEAK").count(), 0, "{multiline}");
+    }
+}
+
+#[test]
+fn rules_see_the_text_in_bytes_that_the_node_stores_in_base64() {
+    let _turn = Weight::Light.turn();
+    let (_directory, node, _) = start(&[], |plan| plan);
+    let client = &node.client();
+    add_rules(client, "a");
+    // "user=ann password=hunter2 end", and "1234".
+    let [text, pin] =
+        ["dXNlcj1hbm4gcGFzc3dvcmQ9aHVudGVyMiBlbmQ=", "MTIzNA=="].map(|bytes| json!({"bytesValue": bytes}));
+    let attributes =
+        json!([{"key": "pin", "value": pin}, {"key": "list", "value": {"arrayValue": {"values": [text]}}}]);
+    let scope = json!({"logRecords": [{"body": text, "attributes": attributes}]});
+    post(client, "/otlp/v1/logs", json!({"resourceLogs": [{"scopeLogs": [scope]}]}).to_string());
+    let event =
+        client.post("/cloudevents", &[("ce-id", "1"), ("ce-type", "log")], b"\xff\0\0user=ann password=hunter2 end");
+    assert_eq!(event.unwrap().status, 200);
+    let stored = stored(client);
+    assert!(!stored.contains("aHVudGVy") && !stored.contains("MTIzNA"), "{stored}");
+    assert_eq!(stored.matches("cGFzc3dvcmQ9[redacted]bmQ=").count(), 3, "{stored}");
+}
+
+#[test]
 fn a_forwarder_hides_nothing_from_its_own_rules_or_from_the_secret_ones_of_a_member() {
     let _turn = Weight::Heavy.turn();
     let mesh = members(1);
@@ -211,4 +273,5 @@ fn stored(client: &Client) -> String {
     client.get_with("/loki/api/v1/query_range", &[("query", ALL)]).expect("the node answers").json().to_string()
 }
 
+const KEY: &str = "(?s)BEGIN.*?END";
 const ALL: &str = r#"{service_name=~".+"}"#;

@@ -140,6 +140,7 @@ impl<'a> Candidate<'a> {
             stamp: self.stamp,
             fingerprint,
             offsets: [offset; 2],
+            is_within: [false; 2],
             unread_bytes: self.end.saturating_sub(offset),
             history_bytes: if self.content.is_gzip() { u64::MAX } else { self.end },
             written_after: now,

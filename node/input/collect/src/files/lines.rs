@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_base::time::Timestamp;
-use logmesh_ingest::JOINED_BYTES_MAX;
 use logmesh_ingest::table::{Columns, Part, Table};
 use logmesh_ingest::text::{Line, Splitter, decode_line, unfinished_bytes};
+use logmesh_ingest::{CutAt, JOINED_BYTES_MAX};
 
-use super::position::DATED_TAIL_BYTES_MAX;
+use super::position::{DATED_TAIL_BYTES_MAX, Position};
 use super::rewriting::{start_of, time_of, without_closing};
 use crate::containers::{self, Fragment};
 use crate::job::Job;
@@ -52,7 +52,7 @@ pub(super) struct Text {
     pub(super) stream: usize,
     /// The time according to the container runtime.
     pub(super) time: Option<Timestamp>,
-    pub(super) is_cut: bool,
+    pub(super) cut_at: CutAt,
     /// The offset of the first line. `None` if that is in the previous file.
     pub(super) offset: Option<u64>,
     /// The columns, if this is the row of a table.
@@ -65,8 +65,14 @@ pub(super) struct Text {
 }
 
 impl Lines {
-    /// Continues at offsets that [`Lines::offsets`] has returned.
-    pub(super) fn new(job: &Job, offsets: [u64; 2]) -> Self {
+    /// Continues where [`Lines::save`] has left a position.
+    pub(super) fn new(job: &Job, &Position { offsets, is_within, .. }: &Position) -> Self {
+        let stream = |at: usize| Stream {
+            stored: offsets[at],
+            is_within_line: is_within[at],
+            multiline: job.multiline.clone(),
+            ..Stream::default()
+        };
         Self {
             offset: offsets[0].min(offsets[1]),
             splitter: Splitter::new(job.encoding, RECORD_BYTES_MAX),
@@ -74,7 +80,7 @@ impl Lines {
             recalled: Some(0),
             closing_bytes: 0,
             finished: Vec::new(),
-            streams: offsets.map(|stored| Stream { stored, multiline: job.multiline.clone(), ..Stream::default() }),
+            streams: [0, 1].map(stream),
             is_within_line: false,
         }
     }
@@ -94,12 +100,13 @@ impl Lines {
         self.offset = self.aligned(self.offset);
     }
 
-    /// Returns for each stream the offset of the first line that is not in a finished record.
-    pub(super) fn offsets(&self) -> [u64; 2] {
-        self.streams.each_ref().map(|stream| {
+    /// Notes for each stream the first line that is not in a finished record.
+    pub(super) fn save(&self, position: &mut Position) {
+        for (at, stream) in self.streams.iter().enumerate() {
             let unfinished = stream.record.parts().next().or(stream.partial.as_ref());
-            unfinished.and_then(|text| text.offset).unwrap_or(self.offset.max(stream.stored))
-        })
+            position.offsets[at] = unfinished.and_then(|text| text.offset).unwrap_or(self.offset.max(stream.stored));
+            position.is_within[at] = unfinished.map_or(stream.is_within_line, |text| text.cut_at.start);
+        }
     }
 
     /// Returns the part of the first bytes that stays when the file grows.
@@ -170,7 +177,7 @@ impl Lines {
         for stream in &mut self.streams {
             if let Some(mut line) = stream.partial.take_if(|line| is_due(line, LINE_TIMEOUT)) {
                 stream.is_within_line = line.columns.is_none();
-                line.is_cut |= stream.is_within_line;
+                line.cut_at.end = stream.is_within_line;
                 stream.join(job, line, &mut self.finished);
             }
             if stream.record.parts().next_back().is_some_and(|last| is_due(last, job.multiline_timeout)) {
@@ -233,7 +240,7 @@ impl Lines {
             text: String::new(),
             stream: fragment.stream,
             time: fragment.time,
-            is_cut: std::mem::take(&mut stream.is_within_line),
+            cut_at: CutAt { start: std::mem::take(&mut stream.is_within_line), end: false },
             offset: Some(offset),
             columns,
             is_misencoded: false,
@@ -247,7 +254,7 @@ impl Lines {
         if (is_partial || (self.table.is_open() && text.columns.is_some())) && text.text.len() < bytes_max {
             stream.partial = Some(text);
         } else {
-            (text.is_cut, stream.is_within_line) = (text.is_cut || is_partial, is_partial);
+            (text.cut_at.end, stream.is_within_line) = (is_partial, is_partial);
             stream.join(job, text, &mut self.finished);
         }
     }
@@ -300,11 +307,11 @@ impl Joinable for Text {
     fn append(&mut self, line: Self) {
         self.text.extend(["\n", &line.text]);
         self.is_misencoded |= line.is_misencoded;
-        self.extended_at = line.extended_at;
+        (self.extended_at, self.cut_at.end) = (line.extended_at, line.cut_at.end);
     }
 
-    fn mark_cut(&mut self) {
-        self.is_cut = true;
+    fn mark_cut(&mut self, rest: &mut Self) {
+        (self.cut_at.end, rest.cut_at.start) = (true, true);
     }
 }
 

@@ -27,6 +27,9 @@ pub(super) struct Position {
     /// For each stream, the offset of its first line that is not stored. The offsets differ while one stream has an
     /// unfinished record.
     pub(super) offsets: [u64; 2],
+    /// For each stream, whether the text at its offset is the rest of a stored record.
+    #[serde(skip)]
+    pub(super) is_within: [bool; 2],
     /// Bytes of the file that were not stored when it had this `stamp`.
     pub(super) unread_bytes: u64,
     /// Bytes at the beginning whose age is unknown, because they were there before the node watched the file.
@@ -38,16 +41,24 @@ pub(super) struct Position {
 
 impl Position {
     pub(super) fn encode(&self) -> Vec<u8> {
-        codec::encode(VERSION, self)
+        match self.is_within {
+            [false, false] => codec::encode(VERSION, self),
+            is_within => codec::encode(VERSION_WITHIN, &(self, is_within)),
+        }
     }
 
     /// Moves to `offset` in a file whose data ends at `end`.
     pub(super) fn seek(&mut self, offset: u64, end: u64) {
         (self.offsets, self.unread_bytes) = ([offset; 2], end.saturating_sub(offset));
+        self.is_within = [false; 2];
     }
 
     /// Decodes a position of any version.
     pub(super) fn decode(key: &str, bytes: &[u8]) -> Option<Self> {
+        if bytes.first() == Some(&VERSION_WITHIN) {
+            let (position, is_within): (Self, _) = decode_position(key, VERSION_WITHIN, bytes)?;
+            return Some(Self { is_within, ..position });
+        }
         if bytes.first() != Some(&1) {
             return decode_position(key, VERSION, bytes);
         }
@@ -60,6 +71,7 @@ impl Position {
             stamp,
             fingerprint,
             offsets,
+            is_within: [false; 2],
             unread_bytes,
             history_bytes,
             written_after,
@@ -185,6 +197,8 @@ pub(super) const TAIL_BYTES: usize = 256;
 pub(super) const DATED_TAIL_BYTES_MAX: usize = 16 << 10;
 /// The version of stored positions. Version 1 lacks `history_bytes` and `written_after`.
 const VERSION: u8 = 2;
+/// The version of a position within a record: one of [`VERSION`], followed by `is_within`.
+const VERSION_WITHIN: u8 = 3;
 
 #[cfg(test)]
 mod tests {

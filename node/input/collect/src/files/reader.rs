@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_base::time::Timestamp;
+use logmesh_ingest::CutAt;
 use logmesh_ingest::table::{LOCAL_NUMBERS, Row, UNFIT};
 use logmesh_ingest::text::describe_misencoded;
 
@@ -91,7 +92,7 @@ impl Reader {
         Self {
             content,
             end,
-            lines: Lines::new(job, position.offsets),
+            lines: Lines::new(job, position),
             is_rewound: false,
             labels: None,
             lacks_labels: true,
@@ -196,7 +197,7 @@ impl Reader {
         self.container.clone_from(&previous.container);
         self.verdict = previous.verdict;
         self.lines.take_over(&mut previous.lines);
-        position.offsets = previous.lines.offsets();
+        previous.lines.save(position);
     }
 
     /// Skips the lines that were read in the earlier file with this name.
@@ -211,8 +212,9 @@ impl Reader {
         let sequel = successor.compare(now, earlier)?;
         if let Sequel::ContinuesAt(offset) = sequel {
             position.seek(offset, self.end);
+            position.is_within = earlier.position.is_within.map(|is_within| is_within && offset > 0);
             position.fingerprint.take_tail(&earlier.position.fingerprint, offset);
-            (position.times, self.lines) = (earlier.position.times, Lines::new(job, position.offsets));
+            (position.times, self.lines) = (earlier.position.times, Lines::new(job, position));
             self.verify(position)?;
         }
         Ok(sequel)
@@ -235,7 +237,7 @@ impl Reader {
         let is_final = is_over || quiet >= LINE_TIMEOUT || context.is_ending;
         let mut outcome = Ok(());
         if std::mem::take(&mut self.is_rewound) {
-            self.lines = Lines::new(context.job, position.offsets);
+            self.lines = Lines::new(context.job, position);
         }
         if self.state == State::Behind || (self.state == State::AtEnd && is_final && position.unread_bytes > 0) {
             if !self.find_labels(context, &position.log) {
@@ -258,7 +260,7 @@ impl Reader {
             position.written_after = position.written_after.max(position.stamp.modified).min(context.now);
         }
         context.collected.has_more |= outcome.is_ok() && self.state == State::Behind;
-        position.offsets = self.lines.offsets();
+        self.lines.save(position);
         let read_bytes = self.content.bytes_before(position.offsets[0].min(position.offsets[1]));
         position.unread_bytes = self.end.saturating_sub(read_bytes + self.lines.closing_bytes);
         if self.content.is_gzip() {
@@ -359,7 +361,8 @@ impl Reader {
             let is_dropped = is_excluded || (!job.drop.is_empty() && job.drop.is_match(line));
             let (labels, bytes) = (labels[text.stream].clone(), line.len());
             let is_unlabelled = self.lacks_labels && labels.contains_key(UNKNOWN_LABELS);
-            let mut record = Record { labels, time: undated, metadata, line: text.text, is_cut: text.is_cut };
+            let cut_at = text.cut_at.value();
+            let mut record = Record { labels, time: undated, metadata, line: text.text, is_cut: cut_at.is_some() };
             job.extract.apply(fields, &mut record);
             let is_kept = !is_dropped && job.stages.apply(&mut record, &mut written, context.now, context.status);
             let (written, bytes) = (written.filter(|written| *written <= latest), bytes.max(record.line.len()));
@@ -373,6 +376,7 @@ impl Reader {
             if text.columns.is_some() && record.metadata.iter().any(|(_, cell)| has_decimal_comma(cell)) {
                 context.status.warn(LOCAL_NUMBERS.to_owned(), "stages", &position.log, 1);
             }
+            record.metadata.extend(cut_at.map(|sides| (CutAt::NAME.to_owned(), sides.to_owned())));
             context.status.unlabelled += u64::from(is_unlabelled);
             context.collected.push(record);
         }

@@ -7,6 +7,18 @@ use proptest::sample::select;
 
 use super::*;
 
+impl Joinable for String {
+    fn text(&self) -> &str {
+        self
+    }
+
+    fn append(&mut self, line: Self) {
+        self.extend(["\n", &line]);
+    }
+
+    fn mark_cut(&mut self, _rest: &mut Self) {}
+}
+
 fn join(rule: &str, text: &str) -> Vec<String> {
     let (rule, mut joiner, mut records) = (Multiline::parse(rule).unwrap().unwrap(), Joiner::default(), Vec::new());
     text.split('\n').for_each(|line| joiner.add(&rule, line.to_owned(), &mut records));

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::password::{NAME_PARTS, redacting};
 use super::seams::{Seam, around_marks};
+use super::{encoded, unfinished};
 
 /// A built-in pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
@@ -130,15 +131,14 @@ impl Pattern {
 
     /// Replaces all secrets that are not empty. Returns `None` if there are none.
     pub(super) fn replace(&self, place: Place<'_>, text: &str, replacement: &str) -> Option<String> {
-        let mut secrets = self.secrets(text);
-        if !matches!(self.names, Names::None) {
-            place.name.into_iter().for_each(|name| secrets.extend(self.secrets_of_field(name, text)));
-            secrets.extend(self.secrets_of_members(place.name, text, DOCUMENT_DEPTH_MAX));
+        let mut secrets = self.secrets_of_value(place.name, text, DOCUMENT_DEPTH_MAX);
+        for value in text.split('"') {
+            let (name, at) = (place.name.filter(|_| value.len() == text.len()), text.substr_range(value));
+            let start = at.expect("the value is a part of the text").start;
+            let found = encoded::secrets(value, |text| self.secrets_of_value(name, text, DOCUMENT_DEPTH_MAX));
+            secrets.extend(found.into_iter().map(|secret| start + secret.start..start + secret.end));
         }
-        if let Some(seam @ Seam { before, after }) = place.seam {
-            secrets.extend(self.secrets_between(before.as_deref().unwrap_or(""), text, after.as_deref().unwrap_or("")));
-            secrets.extend(seam.doubts(text));
-        }
+        place.seam.into_iter().for_each(|seam| secrets.extend(self.secrets_at_seam(seam, text)));
         if place.is_cut {
             secrets.extend(around_marks(text));
         }
@@ -152,6 +152,33 @@ impl Pattern {
             copied = copied.max(secret.end);
         }
         (copied > 0).then(|| replaced + &text[copied..])
+    }
+
+    /// Returns the secrets that a text has by itself, as the value of a field, or in its members.
+    fn secrets_of_value(&self, name: Option<&str>, text: &str, depth: usize) -> Vec<Range<usize>> {
+        let mut secrets = self.secrets(text);
+        if !matches!(self.names, Names::None) {
+            name.into_iter().for_each(|name| secrets.extend(self.secrets_of_field(name, text)));
+            secrets.extend(self.secrets_of_members(name, text, depth));
+        }
+        secrets
+    }
+
+    /// Returns the parts of a piece that are secrets together with its neighbours, or may be with unknown ones.
+    fn secrets_at_seam(&self, seam: &Seam, text: &str) -> Vec<Range<usize>> {
+        let [before, after] = [&seam.before, &seam.after].map(|side| side.as_deref().unwrap_or(""));
+        let mut secrets = Vec::from_iter(seam.doubts(text));
+        secrets.extend(self.secrets_between(before, text, after));
+        // A cut between the lines of a record takes their line feed.
+        secrets.extend(self.secrets_between(&format!("{before}\n"), text, &format!("\n{after}")));
+        // The matches of presets are short, so the doubts cover them.
+        if !self.decodes {
+            let regex = self.regex.as_str();
+            secrets.extend(seam.before.is_none().then(|| Some(0..unfinished::end_of_first(regex, text)?)).flatten());
+            let last = || Some(unfinished::start_of_last(regex, text)?..text.len());
+            secrets.extend(seam.after.is_none().then(last).flatten());
+        }
+        secrets
     }
 
     /// Returns the secrets that the members of a document would have as fields. They never include its punctuation.
@@ -169,7 +196,9 @@ impl Pattern {
             let mut found = self.secrets(value);
             member.names().for_each(|name| found.extend(self.secrets_of_field(name, value)));
             if member.kind == Kind::Quoted {
-                found.extend(self.secrets_of_members(member.names().next(), value, depth - 1));
+                let name = member.names().next();
+                found.extend(self.secrets_of_members(name, value, depth - 1));
+                found.extend(encoded::secrets(value, |text| self.secrets_of_value(name, text, depth - 1)));
             }
             if member.kind == Kind::Array {
                 member.places(found).for_each(|secret| secrets.extend(overlaps(&elements, secret)));
@@ -392,6 +421,20 @@ mod tests {
             let expected = case.split(['«', '»']).step_by(2).collect::<Vec<_>>().join("#");
             assert_eq!(pattern.replace(Place::default(), &text, "#").unwrap_or(text), expected);
         }
+    }
+
+    #[test]
+    fn encoded_bytes_are_searched_and_ids_stay() {
+        // "user=ann password=hunter2 end", also after three bytes that are no text, and "abc pin=1234 xyz" in an extension.
+        let cases = [
+            "dXNlcj1hbm4gcGFzc3dvcmQ9«aHVudGVyMiBl»bmQ=",
+            r#"{"a":["/wABdXNlcj1hbm4gcGFzc3dvcmQ9«aHVudGVyMiBl»bmQ="]}"#,
+            "AAAA[…cut…]AdXNlcj1hbm4gcGFzc3dvcmQ9«aHVudGVyMiBl»bmQ=",
+        ];
+        check(&Pattern::of_preset(Preset::Password), &cases);
+        let cases = ["d80161626320«70696e3d31323334»2078797a", r#"{"pin":"«MTIzNA==»","pan":"MTIzNA=="}"#];
+        check(&Pattern::new(r"pin=\d{4}").unwrap(), &cases);
+        check(&Pattern::new(r"@\S").unwrap(), &["4bf92f3577b34da6a3ce929d0e0e4736", "/0BB/0BB/0BB"]);
     }
 
     #[test]

@@ -5,9 +5,11 @@ use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
-use logmesh_ingest::{Accepted, CUT_MARK, JOINED_BYTES_MAX, PIECE};
+use logmesh_ingest::{Accepted, CUT_MARK, CutAt, JOINED_BYTES_MAX, PIECE};
 use logmesh_protocol::record::{Chunk, RecordRef};
 use parking_lot::Mutex;
+
+use super::unfinished::MATCH_BYTES_MAX as CONTEXT_BYTES;
 
 /// The text around a piece of a line. A side is `None` if it exists but is unknown, and empty if it does not exist.
 #[derive(Debug, PartialEq, Eq)]
@@ -86,7 +88,7 @@ impl Ends {
 }
 
 impl<'a> Piece<'a> {
-    /// Recognises the marks of collection and of Docker.
+    /// Recognises the marks of collection, and those of Docker, which `logmesh push` uses too.
     fn of(record: &RecordRef<'a>) -> Option<Self> {
         let pairs = record.metadata();
         let value = |name: &str| pairs.iter().find(|(other, _)| *other == name).map(|(_, value)| *value);
@@ -96,8 +98,10 @@ impl<'a> Piece<'a> {
                 (value("partial_ordinal").is_some_and(|ordinal| ordinal != "1"), value("partial_last") == Some("true"));
             return Some(Self { id, line: line(), continues, is_open: !is_last, is_last });
         }
-        let is_open = record.line.len() >= JOINED_BYTES_MAX;
-        pairs.contains(&PIECE).then(|| Self { id: "", line: line(), continues: false, is_open, is_last: false })
+        let CutAt { start: continues, end } = CutAt::parse(value(CutAt::NAME).unwrap_or_default());
+        // A forwarder of release 0.3.0 does not name the cuts.
+        let is_open = end || record.line.len() >= JOINED_BYTES_MAX;
+        pairs.contains(&PIECE).then(|| Self { id: "", line: line(), continues, is_open, is_last: false })
     }
 }
 
@@ -154,8 +158,6 @@ fn end_of(text: &str) -> &str {
     &text[text.ceil_char_boundary(text.len().saturating_sub(CONTEXT_BYTES))..]
 }
 
-/// The text on each side of a cut that can belong to one secret. A private key has about 3 KiB.
-const CONTEXT_BYTES: usize = 8 << 10;
 /// Maximum size of the text that counts as secret at the edge of a piece.
 const WORD_BYTES_MAX: usize = 256;
 /// Maximum lines whose ends are kept, in 8 MiB. Beyond it, the oldest is forgotten.
