@@ -160,7 +160,8 @@ fn a_new_host_learns_which_of_its_logs_break_the_rules_of_the_mesh() {
     let join = |flags: &[&str]| {
         let invitation = a.invite("10m");
         let said = b.join(&invitation.address, &invitation.token, flags).expect("the command succeeds");
-        assert_eq!((invitation.succeeds(), b.file("secret").exists()), (flags.is_empty(), flags.is_empty()), "{said}");
+        let joins = flags != ["--dry-run"];
+        assert_eq!((invitation.succeeds(), b.file("secret").exists()), (joins, joins), "{said}");
         said
     };
     let push = |lines: &[u8]| b.node.client().post("/logmesh/v1/lines?app=before", &[("X-Scope-OrgID", "shop")], lines);
@@ -170,7 +171,15 @@ fn a_new_host_learns_which_of_its_logs_break_the_rules_of_the_mesh() {
     assert!(join(&["--dry-run"]).contains("match none of the records"));
 
     push(b"login password=hunter2\nGET /healthz").expect("the node answers");
-    let said = join(&[]);
+    for flags in [&[][..], &["--yes", "--force"]] {
+        let invitation = a.invite("10m");
+        let said = b.join(&invitation.address, &invitation.token, flags).expect_err("the command refuses");
+        assert!(
+            said.contains("--with-unredacted-logs") && !invitation.succeeds() && !b.file("secret").exists(),
+            "{said}"
+        );
+    }
+    let said = join(&["--with-unredacted-logs"]);
     for part in ["unredacted", "1 of 3 stored records (33 %) would have been redacted", "would have been dropped"] {
         assert!(said.contains(part) && !said.contains("hunter2"), "{part}: {said}");
     }

@@ -59,6 +59,14 @@ impl Consent {
         self.is_given(Some(question))
     }
 
+    /// Like [`Consent::is_explicit`], for a step that exposes secrets. `--yes` does not allow it; only an answer or `flag` does.
+    pub(super) fn is_personal(self, question: &str, flag: &str) -> Result<bool, Failure> {
+        if !self.dry_run && (self.yes || !io::stdin().is_terminal()) {
+            return Err(Failure::NotDone(format!("nothing was changed; to go on nevertheless, add {flag}")));
+        }
+        self.is_given(Some(question))
+    }
+
     /// Asks `question` if there is one and a terminal. Returns false in a dry run, and fails if the user declines.
     pub(super) fn is_given(self, question: Option<&str>) -> Result<bool, Failure> {
         if self.dry_run {

@@ -40,6 +40,10 @@ pub(super) struct Join {
     /// When the role changes, do not ask the node whether others have its records
     #[arg(long)]
     force: bool,
+    /// Join although the logs of this node may have lines that the rules of the mesh redact or drop. All members then
+    /// serve them as they are
+    #[arg(long)]
+    with_unredacted_logs: bool,
     #[command(flatten)]
     consent: Consent,
     #[command(flatten)]
@@ -93,7 +97,7 @@ impl Join {
         joined.map_or(Ok(Exit::Done), |offer| host.meet(&offer.name, offer.address))
     }
 
-    /// Checks what joining would do, and asks if the mesh would serve logs against its rules. Returns false in a dry run.
+    /// Checks what joining would do, and needs consent if the mesh would serve logs against its rules. Returns false in a dry run.
     fn agrees(&self, host: &Host, running: Option<&Status>, offer: &Offer) -> Result<bool, Failure> {
         if host.config.is_forwarder() {
             // It brings nothing into the mesh, because it empties its store.
@@ -113,10 +117,13 @@ impl Join {
             Some(rules) => !rules.is_empty() && stored::report(host, rules),
             None => {
                 warn("the other host has not sent the rules of its mesh. They will not apply to the logs stored here");
-                false
+                true
             }
         };
-        let agreed = self.consent.is_given((is_exposed && !self.force).then_some("Join with these logs?"));
+        let agreed = match is_exposed && !self.with_unredacted_logs {
+            true => self.consent.is_personal("Join with these logs?", "--with-unredacted-logs"),
+            false => self.consent.is_given(None),
+        };
         if !matches!(agreed, Ok(true)) {
             say("To join later, you need a new token.\n");
         }

@@ -208,7 +208,7 @@ commands! {
     /// Add this host to a mesh, with a token from `logmesh invite` or an enrolment key
     ///
     /// Fetches the mesh secret and the mesh-wide settings, writes them to the configuration and restarts the service. The
-    /// node keeps its logs. If rules of the mesh match them, the command says so first, and asks in a terminal.
+    /// node keeps its logs. If rules of the mesh match them, the command refuses, or asks in a terminal.
     ///
     /// With an enrolment key, the host becomes a forwarder instead. A member first hands over its data and leaves its mesh.
     /// With a token, a forwarder becomes a member, after members have confirmed all its records.

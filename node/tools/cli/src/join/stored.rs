@@ -38,9 +38,9 @@ pub(super) fn report(host: &Host, rules: &[ListedRule]) -> bool {
          stored, unredacted and with the lines that rules drop",
     );
     say(&format!(
-        "{}To join without these logs, stop the node before it runs with the new settings, and move {} away. If you have \
-         not joined yet, do so then with a new token and --force. Collection reads the logs of this host again, through the \
-         rules.\nTo hide the lines after joining, use `logmesh delete`. It shows them first, covers all nodes, and erases \
+        "{}To join without these logs, stop the node, and move {} away, and node.key and node.id next to it. Then join \
+         with a new token and --force. Collection reads the logs of this host again, through the rules.\n\
+         To hide the lines after joining, use `logmesh delete`. It shows them first, covers all nodes, and erases \
          the data from the disks after 24 hours. A query can miss a secret behind escapes or colours; `--text` finds a known \
          one there, too.\n{}",
         findings.concat(),
