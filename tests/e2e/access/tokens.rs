@@ -14,7 +14,7 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use crate::harness::{
-    Client, Mesh, Node, NodePlan, Protocol, Received, SHORT_TIMEOUT, Tail, Weight, count, eventually, records,
+    Client, Mesh, Node, NodePlan, Protocol, Received, SHORT_TIMEOUT, Tail, Weight, binary, count, eventually, records,
     run_logmesh,
 };
 
@@ -176,6 +176,22 @@ fn a_token_that_cannot_read_deletes_without_a_preview() {
     for (flags, left) in [(&[][..], 1), (&["--yes"], 0)] {
         let (.., log) = run_logmesh(&[&["delete", "{a=`b`}", "--node", &node, "--token", &token], flags].concat());
         assert_eq!(count(&mesh.client(0), "{a=`b`}"), left, "{log}");
+    }
+}
+
+#[test]
+fn other_users_cannot_read_a_credential_that_is_printed_to_a_file() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    for words in ["token create --right read", "keygen"] {
+        let path = mesh.directory().join(words);
+        let file = std::fs::File::create(&path).unwrap();
+        file.set_permissions(PermissionsExt::from_mode(0o644)).unwrap();
+        let mut command = Command::new(binary());
+        command.args(words.split(' ')).env("LOGMESH_URL", mesh.client(0).url("")).stdout(file);
+        assert!(command.status().unwrap().success());
+        let written = path.metadata().unwrap();
+        assert!(written.len() > 20 && written.permissions().mode() & 0o777 == 0o640, "{words}");
     }
 }
 

@@ -10,6 +10,7 @@ use logmesh_api::hosts::{KEYS_PATH, KeyTerms, ListedKey};
 use logmesh_settings::config::{parse_duration, parse_size, show_duration, show_size};
 
 use super::client::{Client, Target};
+use super::keygen::print_secret;
 use super::output::{counted, human_count, printable, stderr, stdout, table, warn};
 use super::{Exit, Failure};
 
@@ -121,7 +122,7 @@ impl Create {
         };
         let client = self.target.client(ANSWER_TIMEOUT)?;
         let created = create(&client, &terms)?;
-        writeln!(stdout(), "{}", printable(created.key.as_deref().unwrap_or_default()))?;
+        print_secret(&printable(created.key.as_deref().unwrap_or_default()))?;
         let (expires, url) = (show_expiry(&created.terms), member_url(&client, &created));
         writeln!(
             stderr(),

@@ -6,11 +6,12 @@ mod cluster;
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use logmesh_gossip::Secret;
+use rustix::fs::Mode;
 
 use super::output::stdout;
 use super::{Exit, Failure};
@@ -46,11 +47,11 @@ impl Keygen {
     }
 
     fn write_secret(self) -> Result<(), Failure> {
-        let line = format!("{}\n", Secret::generate().reveal());
+        let secret = Secret::generate();
         match self.out {
             Some(path) if self.if_missing && path.exists() => Ok(()),
-            Some(path) => create(&path, 0o600, &line),
-            None => Ok(stdout().write_all(line.as_bytes())?),
+            Some(path) => create(&path, 0o600, &format!("{}\n", secret.reveal())),
+            None => Ok(print_secret(&secret.reveal())?),
         }
     }
 
@@ -79,6 +80,16 @@ fn create(path: &Path, mode: u32, text: &str) -> Result<(), Failure> {
     let failed = |source| not_created(path, source);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path).map_err(failed)?;
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)
+}
+
+/// Prints a line with a credential. If the standard output is a file, first closes it to other users: the shell has made it.
+pub(super) fn print_secret(secret: &str) -> io::Result<()> {
+    let path = Path::new("/dev/stdout");
+    if let Some(file) = path.metadata().ok().filter(std::fs::Metadata::is_file) {
+        // A file of another user keeps its mode, and the credential cannot be shown again.
+        let _ = rustix::fs::chmod(path, Mode::from_raw_mode(file.mode()) - Mode::RWXO);
+    }
+    writeln!(stdout(), "{secret}")
 }
 
 fn not_created(path: &Path, source: io::Error) -> Failure {

@@ -11,6 +11,7 @@ use logmesh_api::tokens::{Grant, NewToken, PATH};
 use logmesh_settings::config::parse_duration;
 
 use super::client::{ClientError, Target};
+use super::keygen::print_secret;
 use super::output::{printable, stderr, stdout, table};
 use super::{Exit, Failure};
 
@@ -98,7 +99,7 @@ impl Create {
         let created = self.send(&parameters).map_err(Failure::of_arguments)?;
         // Browsers do not send the fragment, so no proxy can log it.
         let page = self.link.map(|page| format!("{}/#token=", page.trim_end_matches('/'))).unwrap_or_default();
-        writeln!(stdout(), "{page}{}", printable(&created.token))?;
+        print_secret(&format!("{page}{}", printable(&created.token)))?;
         let expires = printable(&expiry(&created.grant));
         writeln!(stderr(), "Save this token now; it cannot be shown again. It expires on {expires}.")?;
         Ok(Exit::Done)
