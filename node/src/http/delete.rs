@@ -17,11 +17,9 @@ use axum::response::{IntoResponse, Response};
 use logmesh_access::Right;
 use logmesh_analysis::words::all_streams;
 use logmesh_api::deletions::{DeleteRequest, DeleteStatus, SECRET_QUERY};
-use logmesh_logql::{
-    FormatValue, LabelFormat, LabelPick, LineFilter, LineOp, LinePattern, LogExpr, Stage, parse_request,
-    parse_timestamp,
-};
+use logmesh_logql::{FormatValue, LabelFormat, LabelPick, LogExpr, Stage, parse_request, parse_timestamp};
 use logmesh_protocol::deletion::{self, Deletion, DeletionId};
+use logmesh_protocol::level::Feature;
 use logmesh_protocol::replica::{Input, RequestStage, RequestStatus};
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{Texts, comments_for, conceal, read_query, without_comments};
@@ -104,11 +102,9 @@ fn read_text(app: &App, caller: &Caller, params: &Params, text: &str) -> Result<
     if text.len() > TEXT_BYTES_MAX {
         return Err(bad(format!("longer than the maximum of {TEXT_BYTES_MAX} bytes; delete a part of it")));
     }
-    let filter = LineFilter { op: LineOp::Contains, alternatives: vec![LinePattern::Text(text.to_owned())] };
-    Ok((
-        Texts::conceal_for(text, app.store.format()).map_err(bad)?,
-        LogExpr { stages: vec![Stage::LineFilter(filter)], ..all_streams() },
-    ))
+    let any_case = app.mesh.level().has(Feature::TextsInAnyCase);
+    let query = Texts::conceal_for(text, app.store.format(), any_case).map_err(bad)?;
+    Ok((query, LogExpr { stages: vec![Texts::filter(text, any_case)], ..all_streams() }))
 }
 
 /// Returns a query whose line filters also see labels and metadata. It returns the lines as they are.

@@ -9,6 +9,8 @@ pub enum Feature {
     TypedOptions,
     /// All nodes match selectors against the labels that have become metadata.
     MovedLabels,
+    /// The deletion of a text covers it in any case.
+    TextsInAnyCase,
 }
 
 impl Feature {
@@ -16,6 +18,7 @@ impl Feature {
         match self {
             Self::TypedOptions => "this option of queries",
             Self::MovedLabels => "the complete search for labels that a limit has turned into metadata",
+            Self::TextsInAnyCase => "deleting a text in any case",
         }
     }
 }

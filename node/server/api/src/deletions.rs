@@ -96,6 +96,8 @@ pub struct RequestProgress {
     pub secret: bool,
     /// Whether it deletes a text wherever that is, instead of the entries of a query.
     pub text: bool,
+    /// Whether it also deletes this text where it is written in another case.
+    pub any_case: bool,
     /// The stage.
     pub stage: ErasureStage,
     /// For how long the request can be cancelled.

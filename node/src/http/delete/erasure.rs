@@ -189,6 +189,7 @@ fn progress(status: RequestStatus, app: &App) -> RequestProgress {
         request: show(&status, &masks.texts),
         secret: status.row.is_secret(),
         text: Texts::is_of(&status.row),
+        any_case: Texts::ignores_case(&status.row),
         stage,
         seconds_left,
         obstacle,

@@ -161,7 +161,7 @@ const UNCHECKED: &str = "The bucket of the archive has not answered whether it i
 const UNMATCHED: &str = "A query erases only the entries that it matches. The same text can be in other streams, times, \
                          labels or metadata.";
 const SAVED: &str = "A query leaves its text in the audit trail, and in rules, views, dashboards, silences and the queries of baselines. \
-                     `logmesh delete --text` also searches these.";
+                     `logmesh delete --text` also searches these. A query that is not secret stays on the disks, too.";
 const HELD: &str =
     "A new node holds back records until it knows the rules of the mesh. It erases them only after that.";
 const KEPT: &str = "Kept charts lose the labels that came from the entries, but their numbers may still count them.";
@@ -176,8 +176,7 @@ const DIVIDED: &str = "A text that was deleted before the mesh wrote disk format
                        rsyslog divide it. Delete it once more under that format.";
 const AUDITED: &str = "The audit trail keeps a text that is the name or address of a client, and what a node has recorded \
                        while it was cut off, from an hour after the request.";
-const IN_DELETION: &str =
-    "An erased text is in the query of a deletion without --secret. It stays on the disks until that request expires.";
+const IN_DELETION: &str = "An erased text is in the query of a deletion that is not secret. It stays on the disks until that request expires.";
 /// Maximum time to wait for the bucket.
 const LISTING_MAX: Duration = Duration::from_secs(5);
 /// Maximum old versions that are named.

@@ -57,13 +57,16 @@ pub(super) struct Delete {
     /// Only show the entries, and delete nothing
     #[arg(long, requires = "selection", conflicts_with = "action")]
     dry_run: bool,
-    /// Erase the entries at once, and keep the query secret if it can be. This needs an admin, and cannot be undone. The
-    /// command exits with 4 if matching entries stay before the default --since, or after the default --to
+    /// Erase the entries at once. This needs an admin, and cannot be undone. The command exits with 4 if matching entries
+    /// stay before the default --since, or after the default --to
     #[arg(long, conflicts_with = "action")]
     now: bool,
-    /// Keep the query out of lists and the audit trail, and store only hashes of its texts
+    /// Keep the query out of lists and the audit trail, and store only hashes of its texts. This is the default
     #[arg(long, conflicts_with = "action")]
     secret: bool,
+    /// Keep the query readable. It then stays in the audit trail, on the disks and in backups, also after the erasure
+    #[arg(long, conflicts_with_all = ["action", "secret", "text"])]
+    plain: bool,
     /// List the deletions with their ids
     #[arg(long)]
     list: bool,
@@ -145,7 +148,12 @@ impl Delete {
             writeln!(stdout(), "nothing was deleted")?;
             return Ok(if self.dry_run { Exit::Done } else { Exit::Failed });
         }
-        self.submit(node, logql, &range).map(|()| done)
+        let made = self.submit(node, logql, &range)?;
+        if made.text && !made.any_case && logql.to_lowercase() != logql.to_uppercase() {
+            warn(ONE_CASE);
+            return Ok(if self.now { Exit::Incomplete } else { done });
+        }
+        Ok(done)
     }
 
     /// Returns the first and the last time to delete. As in a query, `--to` itself is not included.
@@ -170,13 +178,20 @@ impl Delete {
 
     /// Returns the entries that a request would delete. Keeps its query out of the audit trail if the request does.
     fn preview(&self, node: &Node<'_>, logql: &str, range: &TimeRange) -> Result<Preview, Failure> {
-        let is_secret = self.secret || self.text.is_some();
-        if !is_secret && !self.now {
+        if self.plain {
             return node.preview(logql, range);
         }
         match node.post(PREVIEW_PATH, &self.selection(logql, &[range.start, range.end].map(seconds))) {
-            // Not every query can be secret.
-            Err(Failure::Client(ClientError::Refused { status: 400, .. })) if !is_secret => node.preview(logql, range),
+            // A token that cannot delete may still look.
+            Err(Failure::Client(ClientError::Refused { status: 403, .. }))
+                if self.dry_run && self.text.is_none() && !self.secret =>
+            {
+                node.preview(logql, range)
+            }
+            Err(Failure::Client(ClientError::Refused { node, status, why })) if self.text.is_none() => {
+                let why = why.trim_start_matches("parameter query: ").to_owned();
+                Err(located(logql, ClientError::Refused { node, status, why }))
+            }
             answer => Ok(answer?.json(&node.client)?),
         }
     }
@@ -208,26 +223,19 @@ impl Delete {
         Some(format!("matching entries that are dated ahead stay: {}; {advice}", human_count(count)))
     }
 
-    fn submit(&self, node: &Node<'_>, logql: &str, range: &TimeRange) -> Result<(), Failure> {
-        let times = [range.start, range.end].map(seconds);
-        let mut parameters = self.selection(logql, &times);
-        let (answer, made) = if self.now || self.secret || self.text.is_some() {
-            let flags = [("now", self.now), ("secret", self.secret)];
-            parameters.extend(flags.into_iter().filter_map(|(name, is_on)| is_on.then_some((name, "true"))));
-            let answer = node.post(STATUS_PATH, &parameters)?;
-            let made: RequestProgress = answer.json(&node.client)?;
-            (answer, Some(made.request))
-        } else {
-            let answer = node.client.post(PATH, &parameters, node.headers().as_slice(), b"")?.accepted(&node.client)?;
-            (answer, node.deletions()?.into_iter().rfind(|deletion| deletion.query == logql))
+    fn submit(&self, node: &Node<'_>, logql: &str, range: &TimeRange) -> Result<RequestProgress, Failure> {
+        let (times, [now, secret]) =
+            ([range.start, range.end].map(seconds), [self.now, !self.plain].map(|it| it.to_string()));
+        let parameters = [self.selection(logql, &times), vec![("now", &*now), ("secret", &*secret)]].concat();
+        let answer = node.post(STATUS_PATH, &parameters)?;
+        let made: RequestProgress = answer.json(&node.client)?;
+        let (id, tenant) = (printable(&made.request.request_id), node.tenant.map_or("", |_| " with the same --tenant"));
+        let next = match self.now {
+            true => erasing(),
+            false => format!("to undo this within 24 hours, run `logmesh delete --undo {id}`{tenant}"),
         };
-        let tenant = if node.tenant.is_some() { " with the same --tenant" } else { "" };
-        let next = match made.map(|made| printable(&made.request_id)) {
-            Some(_) if self.now => format!("; {}", erasing()),
-            Some(id) => format!("; to undo this within 24 hours, run `logmesh delete --undo {id}`{tenant}"),
-            None => String::new(),
-        };
-        Ok(writeln!(stdout(), "deleted {}{next}", node.reach(&answer))?)
+        writeln!(stdout(), "deleted {}; {next}", node.reach(&answer))?;
+        Ok(made)
     }
 
     /// Prints the number of entries that a request would delete, and some of them. Returns false if there are none.
@@ -449,6 +457,8 @@ Examples:
   logmesh delete '{app=\"web\"}' --from '2026-11-23 14:00' --to '2026-11-23 16:00'
   # a leaked password, from everywhere at once; type it at the prompt
   logmesh delete --text - --now";
+const ONE_CASE: &str = "the text may stay where it is written in another case. Delete it again when the level of the mesh has risen, one \
+    hour after all members run 0.4.0 or later";
 /// The default of `--since` for a text. It reaches back to 1970.
 const ALWAYS: &str = "36500d";
 const TEXT_NOTICE: &str = "Besides the following entries, this covers those that have the text in an escaped form or lack the label \

@@ -31,28 +31,52 @@ fn the_default_hour_names_older_and_later_matches() {
 }
 
 #[test]
-fn an_erased_query_leaves_the_list_and_an_immediate_one_reaches_no_disk() {
+fn a_query_reaches_no_disk_unless_it_is_plain_and_the_status_says_so() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]);
     let client = mesh.client(0);
     client.push(
         &json!({ "app": "shop" }),
-        [MARKER, "waited", "from 10.1.2.3"].map(|it| [now_nanos().to_string(), it.into()]),
+        [MARKER, "waited-for-a-day", "listed", "from 10.1.2.3"].map(|it| [now_nanos().to_string(), it.into()]),
     );
     client.run(&format!("delete {{app=`shop`}}|=`{MARKER}` --now --yes"));
     assert!(!client.run("delete --list").contains(MARKER));
     wait_status(&mesh.nodes[0], is_erased);
     assert_eq!(search(mesh.directory(), MARKER), BTreeSet::new());
 
-    let said = client.run("delete {app=`shop`}|=`waited` --yes");
-    let id = said.split("--undo ").nth(1).and_then(|rest| rest.split('`').next()).unwrap();
-    assert!(client.run("delete --list").contains("waited"));
+    let id_of = |said: String| said.split("--undo ").nth(1).and_then(|rest| rest.split('`').next()).unwrap().to_owned();
+    let id = id_of(client.run("delete {app=`shop`}|=`waited-for-a-day` --yes"));
+    client.run(&format!("delete --erase {id} --yes"));
+    wait_status(&mesh.nodes[0], |status| status.lines().filter(|row| is_erased(row)).count() == 2);
+    assert_eq!(search(mesh.directory(), "waited-for-a-day"), BTreeSet::new());
+
+    let id = id_of(client.run("delete {app=`shop`}|=`listed` --plain --yes"));
+    assert!(client.run("delete --list").contains("listed"));
     client.run(&format!("delete --erase {id} --yes"));
     // This query cannot be secret.
-    client.run("delete {app=`shop`}|=ip(`10.1.2.3`) --now --yes");
-    let listed = client.run("delete --list") + &client.run("delete --status");
-    assert!(!listed.contains("waited") && !listed.contains("10.1.2.3"), "{listed}");
+    assert!(client.try_run("delete {app=`shop`}|=ip(`10.1.2.3`) --now --yes").unwrap_err().contains("--plain"));
+    client.run("delete {app=`shop`}|=ip(`10.1.2.3`) --plain --now --yes");
+    let status = wait_status(&mesh.nodes[0], |status| status.matches("erased, but its query stays").count() == 2);
+    let shown = client.run("delete --list") + &status;
+    assert!(!shown.contains("listed") && !shown.contains("10.1.2.3"), "{shown}");
     assert_eq!(count(&client, "{app=`shop`}"), 0);
+}
+
+#[test]
+fn a_text_is_erased_in_any_case() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let (client, spellings) =
+        (mesh.client(0), ["Ann@example.org", "ann@example.org", "ANN@EXAMPLE.ORG", "ANN%40EXAMPLE.ORG"]);
+    let lines = spellings.iter().chain(&["harmless"]).map(|line| [now_nanos().to_string(), format!("to={line}")]);
+    client.push(&json!({ "app": "shop" }), Vec::from_iter(lines));
+    let said = client.run("delete --text Ann@example.org --now --yes");
+    wait_status(&mesh.nodes[0], is_erased);
+    assert_eq!(Vec::from_iter(find_all(&client, "{app=`shop`}").lines.into_keys()), ["to=harmless"]);
+    assert!(
+        said.contains("3 entries") && spellings.iter().all(|text| search(mesh.directory(), text).is_empty()),
+        "{said}"
+    );
 }
 
 #[test]

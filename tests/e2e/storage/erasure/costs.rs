@@ -20,7 +20,7 @@ fn erased_segments_cost_no_read_and_a_pending_deletion_reads_what_its_index_allo
     wait_status(node, is_erased);
     for (pending, filter) in (0..).zip([None, Some("|= "), Some("| logfmt | user=")]) {
         if let Some(filter) = filter {
-            delete(node, "- --since 1d --yes", &format!("{ALL} {filter}`{}`", user(pending))).unwrap();
+            delete(node, "- --since 1d --plain --yes", &format!("{ALL} {filter}`{}`", user(pending))).unwrap();
         }
         node.terminate();
         node.restart();

@@ -47,7 +47,7 @@ pub(super) fn show(ErasureStatus { requests, remains, untouched }: &ErasureStatu
         ))
     }));
     if requests.iter().any(|progress| !progress.secret) {
-        lines.push("The query of a deletion stays on the disks, unless it was made with --secret, or with --now and could be secret.".to_owned());
+        lines.push(PLAIN.to_owned());
     }
     // Places with findings come first.
     for place in untouched.iter().filter(|it| it.found).chain(untouched.iter().filter(|it| !it.found)) {
@@ -69,9 +69,16 @@ fn state(progress: &RequestProgress, is_clean: bool) -> String {
         }
         ErasureStage::Erasing if progress.in_archive => "being erased, also in the archive".to_owned(),
         ErasureStage::Erasing => "being erased".to_owned(),
-        ErasureStage::Erased if crate::scope::is_one_host() => "erased on this host only".to_owned(),
-        ErasureStage::Erased if is_clean => "erased".to_owned(),
-        ErasureStage::Erased => "erased; see below".to_owned(),
+        ErasureStage::Erased => {
+            let is_one_host = crate::scope::is_one_host();
+            let exceptions = [
+                (is_one_host, " on this host only"),
+                (progress.text && !progress.any_case, ", but not in another case"),
+                (!progress.secret, ", but its query stays"),
+                (!is_one_host && !is_clean, "; see below"),
+            ];
+            exceptions.iter().filter(|(applies, _)| *applies).fold("erased".to_owned(), |state, (_, text)| state + text)
+        }
         ErasureStage::Other(word) => printable(word),
     }
 }
@@ -91,5 +98,7 @@ fn place(NodeRemains { node, name, reason }: &NodeRemains) -> String {
 /// Names the copies that no erasure reaches.
 pub(super) const UNTOUCHED: &str =
     "Backups, exports, sent notifications and the disks of nodes that have left or were forgotten are not touched.";
+const PLAIN: &str = "The query of a deletion with --plain, or through Loki's API, stays on the disks and in the archive until \
+                     the request expires, and in the audit trail and backups.";
 const IN_ARCHIVE: &str = "Bytes may remain in the archive, which is searched a last time when all nodes have finished. \
                           `logmesh status` says if it cannot be reached.";

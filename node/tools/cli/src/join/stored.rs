@@ -76,7 +76,7 @@ fn deletions_for(host: &Host, rule: &ListedRule, effect: &Effect) -> Vec<String>
     let tenants = effect.impact.iter().flat_map(|impact| &impact.tenants).filter(|tenant| tenant.affected > 0);
     let command = |query: &str, tenant: &str| {
         let query = printable(query).replace('\'', r"'\''");
-        format!("  logmesh delete '{query}' --since {since} --tenant '{}'\n", printable(tenant))
+        format!("  logmesh delete '{query}' --plain --since {since} --tenant '{}'\n", printable(tenant))
     };
     tenants.flat_map(|one| queries.iter().flatten().map(|query| command(query, &one.tenant))).collect()
 }

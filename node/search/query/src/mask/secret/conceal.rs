@@ -162,6 +162,6 @@ const SPECIAL: &str = r"\.+*?()|[]{}^$";
 /// A shorter run in a regular expression stays readable. Its hash would not hide it.
 const RUN_BYTES_MIN: usize = 3;
 const UNSUPPORTED: &str = "a secret query cannot use ip(), |>, pattern, decolorize, line_format or label_format, because their \
-    text would stay on the disks; use |=, |~, or a parser such as json with a label filter";
+    text would stay on the disks; use |=, |~, or a parser such as json with a label filter, or `logmesh delete --plain`";
 const UNSUPPORTED_REGEX: &str = "a regular expression in a secret query cannot use \\Q, \\x, \\p, octal codes, a plain { without \
-    a backslash, or (?i) other than at its start";
+    a backslash, or (?i) other than at its start; change it, or use `logmesh delete --plain`";

@@ -1,15 +1,18 @@
 //! Deletions of a text, wherever it is. They are stored like a secret query with one token, which older releases cannot read.
 
+use std::cell::LazyCell;
+
 use data_encoding::HEXLOWER;
+use logmesh_logql::{LineFilter, LineOp, LinePattern, Stage};
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::reading::{Layers, without_colours};
 use logmesh_protocol::record::{Labels, metadata_pairs};
 use logmesh_protocol::version::DiskFormat;
 use logmesh_runtime::recorder::AUDIT_TENANT;
 
-use super::conceal::{CLOSE, OPEN};
+use super::conceal::{CLOSE, OPEN, escaped};
 use super::decodings::{any_decoding, without_backslashes, without_url_escapes};
-use super::{Hashed, Salt};
+use super::{Hashed, Salt, lower_case};
 
 /// Recognises deleted texts by their hashes, also where a program has escaped them.
 #[derive(Clone, Debug, Default)]
@@ -25,18 +28,40 @@ pub struct Texts {
 impl Texts {
     /// Returns the query of the deletion of a text, or why it has none.
     pub fn conceal(text: &str) -> Result<String, String> {
-        Self::conceal_for(text, DiskFormat::PRESENT)
+        Self::conceal_for(text, DiskFormat::PRESENT, true)
     }
 
-    /// Like [`Texts::conceal`], in a form that all members of a mesh with this format can read.
-    pub fn conceal_for(text: &str, format: DiskFormat) -> Result<String, String> {
+    /// Like [`Texts::conceal`], in a form that all members of a mesh with this format can read. Release 0.3.0 cannot apply
+    /// `any_case`.
+    pub fn conceal_for(text: &str, format: DiskFormat, any_case: bool) -> Result<String, String> {
         // Blanking never makes a record longer. A shorter text would also occur by chance.
-        if text.len() < Self::BLANK.len() {
+        let cases = |letter: char| letter.to_lowercase().chain(letter.to_uppercase()).chain([letter]);
+        if text.chars().filter_map(|letter| cases(letter).map(char::len_utf8).min()).sum::<usize>() < Self::BLANK.len()
+        {
             return Err(format!("it must have at least {} bytes; select shorter ones with a query", Self::BLANK.len()));
         }
         let salt: Salt = rand::random();
         let layered = if format >= DiskFormat::Seven { LAYERED } else { "" };
-        Ok(format!("{PREFIX}{} {}{DECODED}{layered}", HEXLOWER.encode(&salt), Hashed::of(&salt, text, false).token()))
+        Ok(format!(
+            "{PREFIX}{} {}{DECODED}{layered}",
+            HEXLOWER.encode(&salt),
+            Hashed::of(&salt, text, any_case).token()
+        ))
+    }
+
+    /// Returns the filter for the lines that have the plain text.
+    pub fn filter(text: &str, any_case: bool) -> Stage {
+        let (op, text) = if any_case {
+            (LineOp::Match, format!("(?i){}", escaped(text)))
+        } else {
+            (LineOp::Contains, text.to_owned())
+        };
+        Stage::LineFilter(LineFilter { op, alternatives: vec![LinePattern::Text(text)] })
+    }
+
+    /// Returns whether a deletion has a text, and covers it in any case.
+    pub fn ignores_case(deletion: &Deletion) -> bool {
+        Self::read(&deletion.query).is_some_and(|texts| texts.decoded.iter().any(|(_, hashed)| hashed.ignores_case))
     }
 
     /// Returns whether a deletion has a text instead of a query.
@@ -46,7 +71,7 @@ impl Texts {
 
     /// Returns whether a deletion is that of exactly this text.
     pub fn is_for(deletion: &Deletion, text: &str) -> bool {
-        let is_equal = |(salt, hashed): &(Salt, Hashed)| Hashed::of(salt, text, false) == *hashed;
+        let is_equal = |(salt, hashed): &(Salt, Hashed)| Hashed::of(salt, text, hashed.ignores_case) == *hashed;
         Self::read(&deletion.query).is_some_and(|texts| texts.decoded.iter().chain(&texts.quoted).any(is_equal))
     }
 
@@ -112,9 +137,21 @@ impl Texts {
         if !self.are_in(&*text) {
             return false;
         }
-        let all = self.decoded.iter().chain(&self.quoted);
-        let plain = all.filter_map(|(salt, hashed)| str::from_utf8(hashed.find(salt, text.as_bytes())?).ok());
-        let rest = plain.fold(text.clone(), |rest, found| rest.replace(found, Self::BLANK));
+        let mut rest = text.clone();
+        for (salt, hashed) in self.decoded.iter().chain(&self.quoted) {
+            let searched = if hashed.ignores_case { lower_case(&rest) } else { rest.clone() };
+            let found = hashed.find(salt, searched.as_bytes()).and_then(|found| str::from_utf8(found).ok());
+            // The lower case of a few letters has another length. Their words are blanked below.
+            let places = found
+                .into_iter()
+                .filter(|_| searched.len() == rest.len())
+                .flat_map(|found| searched.match_indices(found));
+            for (at, found) in Vec::from_iter(places).into_iter().rev() {
+                if rest.get(at..at + found.len()).is_some() {
+                    rest.replace_range(at..at + found.len(), Self::BLANK);
+                }
+            }
+        }
         let rest =
             Vec::from_iter(rest.split(' ').map(|word| if self.are_in(word) { Self::BLANK } else { word })).join(" ");
         let rest = if self.are_in(&rest) { Self::BLANK.to_owned() } else { rest };
@@ -142,7 +179,11 @@ impl Texts {
 
 /// Returns whether `bytes` have one of the texts, perhaps as the words of a search.
 fn has_any(texts: &[(Salt, Hashed)], bytes: &[u8]) -> bool {
-    let has = |bytes: &[u8]| texts.iter().any(|(salt, hashed)| hashed.find(salt, bytes).is_some());
+    let has = |bytes: &[u8]| {
+        let lowered = LazyCell::new(|| lower_case(&String::from_utf8_lossy(bytes)));
+        let searched = |hashed: &Hashed| if hashed.ignores_case { lowered.as_bytes() } else { bytes };
+        texts.iter().any(|(salt, hashed)| hashed.find(salt, searched(hashed)).is_some())
+    };
     has(bytes) || bytes.contains(&b'*') && has(String::from_utf8_lossy(bytes).replace(BETWEEN_WORDS, " ").as_bytes())
 }
 
@@ -159,14 +200,15 @@ const QUOTES_MAX: usize = 4;
 
 #[cfg(test)]
 mod tests {
-    use logmesh_logql::{LineFilter, LineOp, LinePattern, LineTest};
+    use logmesh_logql::LineTest;
 
     use super::*;
 
     #[test]
     fn a_text_is_found_and_blanked_in_each_form() {
         for (text, before, after) in [
-            ("hunter2", "a=hunter2,hunter2 Hunter2 hunter", "a=******,****** Hunter2 hunter"),
+            ("hunter2", "a=hunter2,hunter2 Hunter2 hunter", "a=******,****** ****** hunter"),
+            ("Jürgen@example.org", "to=JÜRGEN@EXAMPLE.ORG; to=J%C3%9CRGEN%40example.org", "to=******; ******"),
             ("hunter2", r"100% \hunter+2", r"100% \hunter+2"),
             (r#"p@ss"w.rd"#, r#"a {"b":"p\u0040ss\"w.rd"}"#, "a ******"),
             (r#"p@ss"w.rd"#, r#"query="{} |~ \"p@ss\\\"w\\\\.rd\"" b"#, r#"query="{} |~ ****** b"#),
@@ -196,9 +238,17 @@ mod tests {
             ("München", "M%FCnchen", false),
             (r"C:\newü", r"C:\new\u00fc", false),
         ] {
-            let query = Texts::conceal_for(text, DiskFormat::Six).unwrap();
+            let query = Texts::conceal_for(text, DiskFormat::Six, false).unwrap();
             let covers = |query: &str| Texts::read(query).unwrap().are_in(line);
             assert_eq!((covers(&query), covers(query.strip_suffix(DECODED).unwrap())), (true, was_covered), "{line}");
+        }
+    }
+
+    #[test]
+    fn only_new_deletions_ignore_the_case() {
+        for any_case in [false, true] {
+            let texts = Texts::read(&Texts::conceal_for("Hunter2", DiskFormat::PRESENT, any_case).unwrap()).unwrap();
+            assert_eq!(["Hunter2", "hunter2", "HUNTER2"].map(|line| texts.are_in(line)), [true, any_case, any_case]);
         }
     }
 
@@ -208,7 +258,7 @@ mod tests {
             [("key=Xq7s", "\x1b[2mkey\x1b[0m=Xq7s"), ("key=a b", r"key\u001b[m=a+b"), ("one\ntwo", "one#012two")]
         {
             for (format, covers) in [(DiskFormat::Six, false), (DiskFormat::Seven, true)] {
-                let query = Texts::conceal_for(text, format).unwrap();
+                let query = Texts::conceal_for(text, format, false).unwrap();
                 assert_eq!(
                     [Texts::read(&query).unwrap().are_in(line), Texts::reads_layers(&query)],
                     [covers; 2],
