@@ -158,9 +158,6 @@ impl App {
         if deletion.is_secret() {
             self.check_erasable().await?;
         }
-        if Texts::is_of(&deletion) {
-            self.check_texts_erasable().await?;
-        }
         let tenant = deletion.tenant.clone();
         let admitted =
             self.mesh.ask(move |replica, _| replica.deletions().admit(&tenant)).await.ok_or_else(stopping)?;

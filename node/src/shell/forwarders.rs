@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures::FutureExt;
 use logmesh_api::forwarding::Contact;
 use logmesh_api::status::MemberState;
-use logmesh_intake::forwarders::FACT;
 use logmesh_intake::forwarders::key::{CLUSTER_KEY, RESEND_ROW};
 use logmesh_net::IncomingRequest;
 use logmesh_protocol::forwarding::{Confirmations, FORWARDERS_MAX, Fate, Resend, Row};
@@ -48,7 +47,6 @@ struct Changes {
 pub(super) fn start(app: &SharedApp) {
     if !app.config.is_forwarder() {
         restore(app);
-        super::facts::set(app, FACT, Some("1".to_owned()));
         app.jobs.spawn("forwarders", app.clone(), |app| run(app).boxed());
     }
 }
@@ -124,9 +122,7 @@ pub(super) async fn answer(app: SharedApp, IncomingRequest { body, reply, .. }: 
 async fn exchange(app: &App, cursors: &mut BTreeMap<NodeId, Cursor>, now: time::Instant) -> Outcome {
     set_contact(app, app.node, tokio::task::block_in_place(|| app.own_contact()));
     let seen = app.seen.borrow().clone();
-    let is_able = |node: &NodeId| seen.facts.get(node).is_some_and(|facts| facts.contains_key(FACT));
-    let mut peers =
-        Vec::from_iter(seen.view.peers.iter().filter(|(node, peer)| peer.live && is_able(node)).map(|(node, _)| *node));
+    let mut peers = Vec::from_iter(seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node));
     cursors.retain(|node, _| peers.contains(node));
     peers.shuffle(&mut rand::rng());
     peers.truncate(PEERS_MAX);

@@ -62,10 +62,6 @@ impl Network {
         let flags = levels.facts_for_previous_release().iter().map(|(key, value)| (*key, (*value).to_owned()));
         let facts = [
             (announce::LEVELS, levels.to_string()),
-            (logmesh_runtime::facts::ERASES_TEXTS, "1".to_owned()),
-            (logmesh_runtime::facts::PAGERS, "1".to_owned()),
-            (announce::FOOTPRINTS, "1".to_owned()),
-            (announce::WORDS, (logmesh_protocol::reading::Reading::PRESENT as u8).to_string()),
             (announce::NAME, config.own.name.clone()),
             ("version", env!("CARGO_PKG_VERSION").to_owned()),
             ("http", http.to_string()),

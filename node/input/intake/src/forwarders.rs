@@ -133,5 +133,3 @@ impl Forwarders {
 /// The key of the receipts in the store.
 const RECEIPTS_KEY: &str = "receipts";
 const CONFIRMATIONS_KEY: &str = "confirmations";
-/// The gossip fact of a member that exchanges the rows of forwarders.
-pub const FACT: &str = "forwarders";

@@ -151,11 +151,6 @@ impl Seen {
     pub fn level_with(&self, peer: NodeId) -> Option<Level> {
         self.levels.with(self.view.peers.get(&peer)?.said.levels).ok()
     }
-
-    /// Returns the message version to use with a peer; none if the peer is refused or unknown.
-    pub fn version_with(&self, peer: NodeId) -> Option<u8> {
-        self.level_with(peer).map(Level::number)
-    }
 }
 
 /// Interprets a snapshot. Refuses peers whose mesh-wide settings differ from `settings`, and peers that work at none of
@@ -187,11 +182,6 @@ pub fn read(snapshot: &Snapshot, settings: &MeshSettings, levels: Levels, before
         seen.view.peers.insert(peer.node, Peer { live: peer.live && mismatch.is_none(), boot: peer.boot, said });
     }
     seen
-}
-
-/// Tells whether the node with these facts supports changes of mesh-wide settings at run time. Older releases do not.
-pub fn knows_mesh_settings(facts: &BTreeMap<String, String>) -> bool {
-    facts.contains_key(MESH_SETTINGS)
 }
 
 /// Returns the facts of an announcement.
@@ -291,10 +281,6 @@ pub const LEVELS: &str = "message_versions";
 pub const MESH_SETTINGS: &str = "mesh_settings";
 /// The fact with the id of the archive with which a node has caught up. Empty while the node has not.
 pub const ARCHIVE_READ: &str = "archive_read";
-/// The fact of a node that answers requests for footprints, with which metric queries find repeated entries.
-pub const FOOTPRINTS: &str = "footprints";
-/// The fact with the number of a node's [reading](logmesh_protocol::reading::Reading) of words and fields.
-pub const WORDS: &str = "words";
 const MEMBERS: &str = "members";
 const DELETIONS: &str = "deletions";
 const ERASED: &str = "erased";

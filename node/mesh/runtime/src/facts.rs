@@ -6,22 +6,6 @@ use logmesh_protocol::id::NodeId;
 
 type Facts = BTreeMap<String, String>;
 
-/// Tells whether the release of the node with these facts records changes in the history.
-pub fn keeps_history(facts: &Facts) -> bool {
-    facts.contains_key(TENANTS)
-}
-
-/// Tells whether the release of the node with these facts deletes texts, and erases quotes from the alerts in its memory.
-pub fn erases_texts(facts: &Facts) -> bool {
-    facts.contains_key(ERASES_TEXTS)
-}
-
-/// Tells whether the release of the node with these facts cannot send alerts by e-mail or to PagerDuty. A node states
-/// its version after [`PAGERS`], so one that is still starting does not count.
-pub fn lacks_pagers(facts: &Facts) -> bool {
-    facts.contains_key("version") && !facts.contains_key(PAGERS)
-}
-
 /// Returns the tenants that have recently used a node.
 pub fn tenants(facts: &Facts) -> Vec<String> {
     facts.get(TENANTS).into_iter().flat_map(|names| names.split_whitespace()).map(str::to_owned).collect()
@@ -82,12 +66,8 @@ pub const ABSENT: &str = "absent";
 pub const FORMER: &str = "former";
 /// The fact of a member that has not yet seen all copies of its segments after the loss of another.
 pub const REPAIRING: &str = "repairing";
-/// The fact that says when the disk is full. A node that has it also knows the filters and samples of rules.
+/// The fact that says when the disk is full.
 pub const OUTLOOK: &str = "outlook";
-/// The fact that [`erases_texts`] asks for.
-pub const ERASES_TEXTS: &str = "erases_texts";
-/// The fact that [`lacks_pagers`] asks for.
-pub const PAGERS: &str = "pagers";
 /// Maximum size of [`TENANTS`]. Further tenants are left out.
 const TENANTS_BYTES_MAX: usize = 1 << 10;
 /// Maximum size of [`ABSENT`], which is enough for about 30 members.

@@ -17,7 +17,6 @@ use logmesh_protocol::replica::{Remains, Replica, RequestStage, RequestStatus};
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{Scope, Texts};
 use logmesh_runtime::clock::{Clock, rfc3339};
-use logmesh_runtime::facts::erases_texts;
 
 use super::{Request, find, in_whole_entry, read, read_deletion, read_selection, show, stopping, time, untouched};
 use crate::app::{App, SharedApp};
@@ -153,27 +152,6 @@ impl App {
     pub(super) async fn check_erasable(&self) -> Result<(), Refused> {
         let checked = self.mesh.ask(|replica, _| replica.check_erasable()).await.ok_or_else(stopping)?;
         checked.map_err(|error| Refused::new(StatusCode::CONFLICT, error.to_string()))
-    }
-
-    /// Fails if a member would ignore the deletion of a text.
-    pub(super) async fn check_texts_erasable(&self) -> Result<(), Refused> {
-        let Some(node) = self.members_without_texts().await?.pop() else { return Ok(()) };
-        let (name, advice) = (name_of(self, node), "upgrade it first, or delete the entries with a secret query");
-        Err(Refused::new(
-            StatusCode::CONFLICT,
-            format!("the node {name} runs a release that cannot delete a text; {advice}"),
-        ))
-    }
-
-    /// Returns the members that are known to run a release without the deletion of texts.
-    async fn members_without_texts(&self) -> Result<Vec<NodeId>, Refused> {
-        let expected = |replica: &Replica, _| {
-            Vec::from_iter(replica.members_table().rows().filter(|row| row.is_expected()).map(|row| row.node))
-        };
-        let mut nodes = self.mesh.ask(expected).await.ok_or_else(stopping)?;
-        let seen = self.seen.borrow().clone();
-        nodes.retain(|node| seen.facts.get(node).is_some_and(|facts| !erases_texts(facts)));
-        Ok(nodes)
     }
 }
 
