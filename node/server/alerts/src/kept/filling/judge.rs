@@ -10,7 +10,6 @@ use logmesh_protocol::record::put_metadata;
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::Timestamp;
-use logmesh_protocol::version::DiskFormat;
 use logmesh_query::{Masks, Quoted};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::policies::retention::Retention;
@@ -45,8 +44,6 @@ pub(super) struct Judge {
     group: Arc<Group>,
     /// Earlier lines may have expired.
     whole_from: Timestamp,
-    /// Whether all members know [`Quoted::WITHOUT`].
-    knows_without: bool,
 }
 
 /// The result of the queries for a sample.
@@ -74,7 +71,6 @@ impl Judge {
             oldest: oldest_kept.max(with_logs).max(newest - FILLED_MAX).min(newest),
             oldest_kept,
             whole_from: now.saturating_sub(shortest).max(expired_before),
-            knows_without: keeper.store.format() >= DiskFormat::Seven,
             masks: keeper.deleted.borrow().masks.clone(),
             figure: figure.clone(),
             late_max: keeper.late_max,
@@ -94,7 +90,8 @@ impl Judge {
     /// Returns a hash of the facts whose change needs a pass over all logs.
     pub(super) fn basis(&self) -> String {
         let all = Quoted { first: Timestamp::default(), last: Timestamp::MAX, ..self.quoted(0) };
-        let facts = json!([self.masks.covering(&all), self.masks.hides_for_now(&all), self.knows_without]);
+        // Stored hashes include the constant. Without it, every chart would be checked again after an upgrade.
+        let facts = json!([self.masks.covering(&all), self.masks.hides_for_now(&all), true]);
         blake3::hash(facts.to_string().as_bytes()).to_string()
     }
 
@@ -206,7 +203,7 @@ impl Judge {
         if !applied.is_empty() {
             put_metadata(&mut metadata, Quoted::WITHOUT, &applied.join(" "));
         }
-        (applied.is_empty() || (self.knows_without && is_answered)).then_some(metadata)
+        (applied.is_empty() || is_answered).then_some(metadata)
     }
 
     /// Returns whether a sample was made less than `age` ago, and late lines are still expected for its time.
