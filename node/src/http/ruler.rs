@@ -112,7 +112,7 @@ async fn save(
     if !params.flag(AS_WRITTEN.0)?
         && let Some(known) = &known
     {
-        keep_unseen(&mut group.spec, known, is_edit);
+        keep_unseen(&mut group.spec, known);
     }
     set_owner(&mut group.spec, caller.grant(), known.as_ref())?;
     let scope = Scope::new(vec![place.tenant.clone()], group.spec.owner().cloned());
@@ -160,12 +160,12 @@ fn replaced(
     known.filter(|known| is_wanted(known.version())).map(Some).ok_or_else(changed)
 }
 
-/// Keeps the parts of a group that Loki's clients do not get: the team, the sources, and in an edit the selector.
-fn keep_unseen(spec: &mut GroupSpec, known: &StoredGroup, is_edit: bool) {
+/// Keeps the parts of a group that Loki's clients do not get: the team, the selector and the sources.
+fn keep_unseen(spec: &mut GroupSpec, known: &StoredGroup) {
     source::restore(spec, &known.spec);
     if spec.owner().is_none() {
         spec.team.clone_from(&known.spec.team);
-        spec.selector = known.selector.clone().filter(|_| is_edit && spec.team.is_none());
+        spec.selector = known.selector.clone().filter(|_| spec.team.is_none());
     }
 }
 

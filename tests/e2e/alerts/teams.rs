@@ -57,7 +57,10 @@ fn a_team_sees_and_silences_only_the_rules_that_it_was_given() {
     admin.run(&format!("alerts load {}", file.display()));
     let plain = admin.json(&format!("{RULES}/Errors?format=json"));
     assert!(plain["team"].is_null() && plain["rules"][0].as_object().unwrap().len() == 3, "{plain}");
-    assert_eq!((post(&admin, RULES, &plain).status, admin.run("alerts list --yaml --source")), (202, listed));
+    let of_token = admin.json(&format!("{RULES}/Later?format=json"));
+    assert!(of_token["selector"].is_null(), "{of_token}");
+    assert_eq!([&plain, &of_token].map(|group| post(&admin, RULES, group).status), [202; 2]);
+    assert_eq!(admin.run("alerts list --yaml --source"), listed);
 }
 
 #[test]
