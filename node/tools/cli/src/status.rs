@@ -65,7 +65,10 @@ impl Status {
             problems.iter().filter(|_| self.check).for_each(|(_, problem)| warn(problem));
         } else {
             out.write_all(show(&mesh, Paint::stdout()).as_bytes())?;
-            out.write_all(show_problems(&problems, client.base(), Paint::stdout()).as_bytes())?;
+            // Older tokens fail no check, but they still need the operator.
+            if !problems.is_empty() || mesh.older_tokens.is_empty() {
+                out.write_all(show_problems(&problems, client.base(), Paint::stdout()).as_bytes())?;
+            }
         }
         let fails = problems.iter().any(|(topic, _)| !(self.upgrading && *topic == Topic::Secret));
         Ok(if self.check && fails { Exit::Failed } else { Exit::Done })

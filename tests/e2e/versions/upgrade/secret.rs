@@ -125,6 +125,7 @@ fn the_status_lists_the_tokens_from_before_the_last_upgrade() {
         (0..2).for_each(|at| assert_eq!(Value::from(listed(&mesh, at)), json!(older)));
         let status = mesh.client(0).run("status");
         assert!(status.contains("logmesh token revoke") && older.iter().all(|id| status.contains(id)), "{status}");
+        assert!(!status.contains("no problems"), "{status}");
         mesh.client(0).run(&format!("token revoke {}", older[0]));
         assert_eq!(listed(&mesh, 0), [json!(older[1])]);
     }
