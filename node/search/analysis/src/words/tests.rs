@@ -26,6 +26,12 @@ fn check(cases: &[(&str, &str)]) {
 }
 
 #[test]
+fn only_a_star_within_a_word_has_a_note() {
+    let has_note = |text: &str| Words::read(text).unwrap().notes.iter().any(|note| note.contains("star"));
+    assert_eq!(["conn*ed", "a OR (b -c*d)", "conn* *ed", "path:a*b"].map(has_note), [true, true, false, false]);
+}
+
+#[test]
 fn searches_become_readable_queries() {
     check(&[
         ("No Free", r#"|* "No" |* "Free""#),
