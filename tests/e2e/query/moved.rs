@@ -75,6 +75,22 @@ fn a_tail_matches_moved_labels_but_the_selector_of_a_token_does_not() {
     assert_eq!(ask(member, "label/l0/values", "{team=`a`}").as_array().map_or(0, Vec::len), 0);
 }
 
+#[test]
+fn the_preview_of_a_rule_counts_records_with_moved_labels() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let client = &mesh.client(0);
+    push(client, now_nanos() - HOUR_NANOS / 60);
+    for (flags, expected) in [
+        ("--selector {team=`a`}", "3 of 305"),
+        ("--selector {l0=`v`,team!=`a`}", "1 of 305"),
+        ("--selector {team=`a`} --regex a[12]", "2 of 305"),
+    ] {
+        let said = client.run(&format!("rules add r --drop --dry-run {flags}"));
+        assert!(said.contains(expected), "{flags}: {said}");
+    }
+}
+
 /// Pushes three lines whose `team` is beyond the default limit of labels, and enough other streams for an index.
 pub(super) fn push(client: &Client, time: u64) {
     let with = |team| Value::from_iter((0..15).map(|at| (format!("l{at}"), "v")).chain([("team".to_owned(), team)]));

@@ -29,6 +29,8 @@ pub(super) struct Survey {
     /// Tenants that the change does not concern.
     pub(super) exempt: Vec<String>,
     pub(super) depth: Depth,
+    /// Limits the criterion to the records that were sent with such labels.
+    pub(super) selector: Option<StreamMatcher>,
     pub(super) criterion: Criterion,
 }
 
@@ -58,8 +60,8 @@ pub(super) enum Criterion {
     Streams(Arc<StreamTest>),
     /// The same, with one volume for each [`STEP`].
     Rates(Arc<StreamTest>),
-    /// Decides by the lines of the streams that match the selector. Many lines are sampled.
-    Lines(Option<StreamMatcher>, Arc<LineTest>),
+    /// Decides by the lines. Many lines are sampled.
+    Lines(Arc<LineTest>),
 }
 
 /// Takes a tenant and its streams. Returns the number of affected records of each stream.
@@ -85,7 +87,14 @@ struct Run<'a> {
 impl Survey {
     /// Returns a survey of the recent records of `tenant`, or of all tenants.
     pub(super) fn recent(outcome: &'static str, tenant: Option<&str>, criterion: Criterion) -> Self {
-        Self { outcome, tenant: tenant.map(str::to_owned), exempt: Vec::new(), depth: Depth::Recent, criterion }
+        Self {
+            outcome,
+            tenant: tenant.map(str::to_owned),
+            exempt: Vec::new(),
+            depth: Depth::Recent,
+            selector: None,
+            criterion,
+        }
     }
 
     /// Examines the records.
@@ -184,25 +193,38 @@ impl Run<'_> {
     }
 
     async fn one_tenant(&mut self, tenant: &str, range: TimeRange) -> Result<TenantImpact, QueryError> {
-        let (services, survey, scope) = (self.services, self.survey, Scope::new(vec![tenant.to_owned()], None));
-        let step = matches!(survey.criterion, Criterion::Rates(_)).then_some(STEP);
-        let query = VolumeQuery { range, selector: None, step, grouping: Grouping::Streams };
-        let (series, completeness) = services.queries.volume(&scope, query).await?.into_parts();
-        self.warnings.extend(completeness.objections(Claim::Settled).into_iter().take(DOUBTS_MAX));
-        let mut streams: Vec<_> =
-            series.into_iter().map(|one| StreamVolume { labels: Labels::new(one.group), cells: one.cells }).collect();
-        let (tenant, records) = (tenant.to_owned(), streams.iter().map(StreamVolume::records).sum());
-        let impact = TenantImpact { tenant, records, ..TenantImpact::default() };
+        let (services, survey) = (self.services, self.survey);
+        let mut streams = self.volumes(tenant, range, None).await?;
+        let records = streams.iter().map(StreamVolume::records).sum();
+        let impact = TenantImpact { tenant: tenant.to_owned(), records, ..TenantImpact::default() };
+        if let Some(selector) = &survey.selector {
+            // Only a scan with the selector reads the labels that have become metadata.
+            if streams.iter().any(|stream| selector.is_open(&stream.labels)) {
+                streams = self.volumes(tenant, range, Some(selector.to_string())).await?;
+            }
+            streams.retain(|stream| selector.may_match(&stream.labels));
+        }
         match &survey.criterion {
             Criterion::Streams(test) | Criterion::Rates(test) => {
                 let test = test.clone();
                 services.queries.run_blocking(move || count_streams(impact, &streams, &*test)).await
             }
-            Criterion::Lines(selector, test) => {
-                streams.retain(|stream| selector.as_ref().is_none_or(|selector| selector.matches(&stream.labels)));
-                self.count_lines(impact, (&streams, selector.as_ref()), range, test).await
-            }
+            Criterion::Lines(test) => self.count_lines(impact, (&streams, survey.selector.as_ref()), range, test).await,
         }
+    }
+
+    async fn volumes(
+        &mut self,
+        tenant: &str,
+        range: TimeRange,
+        selector: Option<String>,
+    ) -> Result<Vec<StreamVolume>, QueryError> {
+        let scope = Scope::new(vec![tenant.to_owned()], None);
+        let step = matches!(self.survey.criterion, Criterion::Rates(_)).then_some(STEP);
+        let query = VolumeQuery { range, selector, step, grouping: Grouping::Streams };
+        let (series, completeness) = self.services.queries.volume(&scope, query).await?.into_parts();
+        self.warnings.extend(completeness.objections(Claim::Settled).into_iter().take(DOUBTS_MAX));
+        Ok(series.into_iter().map(|one| StreamVolume { labels: Labels::new(one.group), cells: one.cells }).collect())
     }
 
     /// Reads the newest lines of `streams`, and estimates the others from them.

@@ -66,7 +66,7 @@ fn criterion(limit: Limit, max: u64) -> Option<Criterion> {
     let labels = |size: fn(&Labels) -> usize| whole_streams(move |_, labels| size(labels) as u64 > max);
     let lines = |size: fn(&StreamEntry) -> usize| {
         let beyond = move |entry: &StreamEntry| (size(entry) as u64 > max).then(|| entry.line.clone());
-        Criterion::Lines(None, Arc::new(move |_, stream| stream.entries.iter().filter_map(beyond).collect()))
+        Criterion::Lines(Arc::new(move |_, stream| stream.entries.iter().filter_map(beyond).collect()))
     };
     Some(match limit {
         Limit::ByteRate | Limit::StreamByteRate => rate(|cell| cell.bytes, limit == Limit::ByteRate),

@@ -12,6 +12,7 @@ use logmesh_api::wording::{human_count, shell_word};
 use logmesh_ingest::Limits;
 use logmesh_intake::rules::{Action, Content, Definition, Filter, Rule};
 use logmesh_logql::{Stream, StreamEntry};
+use logmesh_protocol::moved::as_sent;
 use logmesh_protocol::record::put_metadata;
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -104,8 +105,9 @@ async fn readers_of(services: &Services, rule: Definition) -> Result<SharedReade
 }
 
 fn survey(services: &Services, rule: Rule, readers: SharedReaders) -> Survey {
-    let tenant = rule.definition.tenant.clone();
-    Survey::recent("match", tenant.as_deref(), criterion(Arc::new(rule), services.config.limits.clone(), readers))
+    let (tenant, selector) = (rule.definition.tenant.clone(), rule.selector().cloned());
+    let criterion = criterion(Arc::new(rule), services.config.limits.clone(), readers);
+    Survey { selector, ..Survey::recent("match", tenant.as_deref(), criterion) }
 }
 
 fn affected(impact: &Impact) -> u64 {
@@ -121,17 +123,13 @@ fn flags(Definition { selector, words, filter, regex, preset, .. }: &Definition)
 }
 
 fn criterion(rule: Arc<Rule>, limits: Limits, readers: SharedReaders) -> Criterion {
-    let selector = rule.selector().cloned();
     if rule.definition.regex.is_none() && rule.definition.preset.is_none() && rule.definition.filter.is_none() {
         return whole_streams(move |tenant, labels| {
-            let matches = selector.as_ref().is_none_or(|selector| selector.matches(labels));
-            if matches {
-                readers.lock().on_match(tenant, labels, None);
-            }
-            matches
+            readers.lock().on_match(tenant, labels, None);
+            true
         });
     }
-    Criterion::Lines(selector, Arc::new(move |tenant, stream| affected_lines(&rule, &limits, &readers, tenant, stream)))
+    Criterion::Lines(Arc::new(move |tenant, stream| affected_lines(&rule, &limits, &readers, tenant, stream)))
 }
 
 /// Returns the dropped lines as they are, and the redacted ones as they would be stored.
@@ -143,17 +141,21 @@ fn affected_lines(
     stream: &Stream,
 ) -> Vec<String> {
     let Some(mut filter) = Filter::new(std::slice::from_ref(rule), tenant, limits) else { return Vec::new() };
-    let (labels, rules) = filter.stream(&stream.labels);
+    let of_stream = filter.stream(&stream.labels);
     let affected = |entry: &StreamEntry| {
         let mut metadata = Vec::new();
         entry.metadata.iter().for_each(|(name, value)| put_metadata(&mut metadata, name, value));
+        let sent_labels = as_sent(&stream.labels, &metadata);
+        let of_record = sent_labels.as_ref().map(|labels| filter.stream(labels));
+        let (before, (labels, rules)) =
+            (sent_labels.as_ref().unwrap_or(&stream.labels), of_record.as_ref().unwrap_or(&of_stream));
         let sent =
             Content { timestamp: entry.timestamp, metadata: Cow::from(&metadata[..]), line: Cow::from(&entry.line) };
-        let Some(kept) = filter.record(&rules, sent) else {
+        let Some(kept) = filter.record(rules, sent) else {
             readers.lock().on_match(tenant, &stream.labels, Some((&metadata, &entry.line)));
             return Some(entry.line.clone());
         };
-        let is_changed = labels != stream.labels || kept.line != entry.line || *kept.metadata != metadata[..];
+        let is_changed = labels != before || kept.line != entry.line || *kept.metadata != metadata[..];
         is_changed.then(|| kept.line.into_owned())
     };
     let lines = stream.entries.iter().filter_map(affected).collect();

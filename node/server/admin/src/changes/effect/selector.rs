@@ -29,7 +29,7 @@ pub(super) async fn explain(services: &Services, tenant: &str, selector: &str) -
 
 fn of_assignment(selector: &Selector, streams: &BTreeSet<Labels>) -> Option<String> {
     let is_met = |selector: &Selector| {
-        StreamMatcher::new(selector).is_ok_and(|matcher| streams.iter().any(|labels| matcher.matches(labels)))
+        StreamMatcher::new(selector).is_ok_and(|matcher| streams.iter().any(|labels| matcher.may_match(labels)))
     };
     if is_met(selector) {
         return None;
