@@ -7,15 +7,17 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::State;
-use axum::http::{StatusCode, Uri};
+use axum::http::{Method, StatusCode, Uri};
 use futures::StreamExt;
 use logmesh_admin::transfer::{self, Operator, TransferError};
 use logmesh_admin::transfers::OBJECTS_MIB_MAX;
-use logmesh_api::transfer::{ArchiveOffer, StateRequest, decode, encode, unframed};
+use logmesh_api::transfer::{ALWAYS, ArchiveOffer, StateRequest, decode, encode, unframed};
 use logmesh_protocol::archive::Role;
 use logmesh_protocol::codec::{LARGE_BYTES_MAX, MESSAGE_BYTES_MAX};
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::policies::kinds::Kind;
+use logmesh_runtime::policies::restoring::Restoring;
 use logmesh_runtime::snapshot::Snapshot;
 use logmesh_store::object::{self, Footer, Name};
 use tokio::time::timeout;
@@ -86,6 +88,16 @@ pub(super) async fn offer_archive(State(app): State<SharedApp>, uri: Uri) -> Res
 pub(super) async fn end_restore(State(app): State<SharedApp>, uri: Uri) -> Result<StatusCode, Refused> {
     let again = Params::read_known(&uri, &["again"])?.flag("again")?;
     transfer::end_restore(&app, again).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `POST` and `DELETE /logmesh/v1/restore/pending?start=…&end=…&tenant=…`
+pub(super) async fn set_pending(State(app): State<SharedApp>, method: Method, uri: Uri) -> Result<StatusCode, Refused> {
+    let params = Params::read_known(&uri, &["start", "end", "tenant"])?;
+    let (start, end) = (params.timestamp("start")?, params.timestamp("end")?);
+    let range = TimeRange { start: start.unwrap_or(ALWAYS.start), end: end.unwrap_or(ALWAYS.end) };
+    let records = Restoring { tenants: params.all("tenant").map(str::to_owned).collect(), range };
+    transfer::set_pending(&app, records, method == Method::POST).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

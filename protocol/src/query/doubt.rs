@@ -36,6 +36,8 @@ pub enum Doubt {
     DoubleWeight,
     /// Lines of the range have vanished from a member's host before it has collected them.
     Uncollected,
+    /// A restore of records of the range is running, or was interrupted.
+    Restoring,
 }
 
 /// A statement that rests on an answer.
@@ -56,7 +58,9 @@ impl Doubt {
     /// Tells whether an answer with this doubt cannot support `claim`.
     pub fn prevents(self, claim: Claim) -> bool {
         let [acknowledged, settled, exported, representative] = match self {
-            Self::Member | Self::Archive | Self::Duplicates | Self::Unsearched => [true, true, true, true],
+            Self::Member | Self::Archive | Self::Duplicates | Self::Unsearched | Self::Restoring => {
+                [true, true, true, true]
+            }
             Self::LateForwarder => [false, true, true, true],
             // Each range that ends now has this doubt. Only an export can wait for its end.
             Self::RecentForwarder => [false, false, true, false],
@@ -90,6 +94,7 @@ impl Doubt {
             Self::DamagedCopy => "damaged_copy",
             Self::DoubleWeight => "double_weight",
             Self::Uncollected => "uncollected",
+            Self::Restoring => "restoring",
         }
     }
 }

@@ -90,6 +90,7 @@ const NOT_GENERATED: &[&str] = &[
     "restore_object",
     "offer_archive",
     "end_restore",
+    "begin_pending",
     "enrol",
     "forget_member",
     "leave",

@@ -65,7 +65,9 @@ fn five_nodes_under_load_come_back_as_three_despite_kills() {
     let mut killed = start(logmesh(&new.nodes[0], &earlier));
     soon("a segment is restored", || segments(&new.client(2)) > 3);
     killed.kill().unwrap();
-    killed.wait().unwrap();
+    let is_interrupted = !killed.wait().unwrap().success();
+    let said = new.client(2).get("/loki/api/v1/query_range?query=%7Bapp%3D%22web%22%7D&since=1d").unwrap().text();
+    assert_eq!(said.contains("a restore of this time has not ended"), is_interrupted, "{said}");
     let running = start(logmesh(&new.nodes[0], &earlier));
     kill_and_restart(&mut new, [0, 2]);
     assert!(Ran::of(running).ok().contains("mesh.copies stays 3, because this mesh has fewer nodes"));

@@ -49,6 +49,7 @@ fn case(kind: Kind) -> (&'static str, &'static str) {
         }
         Kind::Expiry => ("expired/a", "restored reported"),
         Kind::Uncollected => ("uncollected/a", "restored reported"),
+        Kind::Restoring => ("restoring/a", "reported"),
         Kind::Shed => ("placement/shed/a", "reported"),
         Kind::Deletions => ("deletions/a", "refused reported"),
         Kind::TextAhead => ("text-ahead/a", "reported"),

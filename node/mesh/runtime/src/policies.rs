@@ -2,6 +2,7 @@
 
 pub mod expiry;
 pub mod kinds;
+pub mod restoring;
 pub mod retention;
 pub mod slots;
 pub mod text_ahead;

@@ -9,7 +9,7 @@ use logmesh_protocol::query::{Arrival, Completeness, Doubt, Forwarded};
 use logmesh_runtime::limits::Limiter;
 use logmesh_runtime::mesh::Join;
 use logmesh_runtime::metrics::Metrics;
-use logmesh_runtime::policies::{Policies, uncollected};
+use logmesh_runtime::policies::{Policies, restoring, uncollected};
 use logmesh_settings::config::Config;
 use logmesh_template::Interrupt;
 use parking_lot::Mutex;
@@ -188,6 +188,9 @@ impl QueryService {
         if uncollected::concerns(&self.policies.table(), &scope.tenants, range) {
             results.completeness.note_doubt(Doubt::Uncollected, UNCOLLECTED);
         }
+        if restoring::concerns(&self.policies.table(), &scope.tenants, range) {
+            results.completeness.note_doubt(Doubt::Restoring, RESTORING);
+        }
         if let Join::Unanswered(_) | Join::Refused(_) = join {
             results.completeness.note_unjoined(join.unready().unwrap_or_default());
         }
@@ -263,5 +266,7 @@ impl Cost {
     }
 }
 
+const RESTORING: &str = "a restore of this time has not ended; if it was interrupted, run `logmesh restore` again, or give \
+     its records up with DELETE /logmesh/v1/restore/pending";
 const UNCOLLECTED: &str =
     "a host has lost lines of this time before they were collected; a query with `| collect_gap!=\"\"` shows which";

@@ -26,7 +26,7 @@ pub use self::catch_up::end_restore;
 pub(crate) use self::catch_up::{catch_up, is_register_unsaved, merge_states, save_register, save_state};
 pub use self::fetch::extents;
 pub use self::peers::{answer, is_request};
-pub use self::state::{Operator, restore_state, snapshot};
+pub use self::state::{Operator, restore_state, set_pending, snapshot};
 pub use self::store::store_object;
 pub(crate) use self::takeover::marker_of;
 pub use self::takeover::offer;

@@ -245,6 +245,8 @@ pub const OBJECT_PATH: &str = "/logmesh/v1/restore/object";
 /// `GET` with the `id` of the archive in a backup, and its `member`s: an [`ArchiveOffer`]. `POST` ends a restore: the mesh
 /// catches up with its archive, with `again=true` also if it has done so before.
 pub const ARCHIVE_PATH: &str = "/logmesh/v1/restore/archive";
+/// `POST`: answers about the `tenant`s from `start` to `end` become incomplete. `DELETE` ends that. The default is all records.
+pub const PENDING_PATH: &str = "/logmesh/v1/restore/pending";
 
 /// All times.
 pub const ALWAYS: TimeRange = TimeRange { start: Timestamp::MIN, end: Timestamp::MAX };

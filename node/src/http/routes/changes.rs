@@ -385,6 +385,8 @@ fn members() -> Vec<Route> {
 }
 
 fn transfers() -> Vec<Route> {
+    let [start, end] = ["start", "end"].map(|name| text(name, "A time. The default is no limit."));
+    let records = [start, end, typed::<Vec<String>>("tenant", "The tenants. The default is all.")];
     vec![
         get(ADMIN, transfer::INVENTORY_PATH, http::transfer::inventory, "read_inventory")
             .about("Lists the batches for a backup.")
@@ -413,6 +415,12 @@ fn transfers() -> Vec<Route> {
         post(ON_MEMBER, transfer::ARCHIVE_PATH, http::transfer::end_restore, "end_restore")
             .about("Lets the mesh catch up with its archive after a restore.")
             .with(&[flag("again", "Catches up even if it has done so.")]),
+        post(ON_MEMBER, transfer::PENDING_PATH, http::transfer::set_pending, "begin_pending")
+            .about("Makes answers incomplete while a restore sends these records.")
+            .with(&records),
+        delete(ON_MEMBER, transfer::PENDING_PATH, http::transfer::set_pending, "end_pending")
+            .about("Ends the restores of these records, also if they were interrupted.")
+            .with(&records),
     ]
 }
 

@@ -5,13 +5,13 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use logmesh_api::hosts::{RESEND_PATH, Resending};
-use logmesh_api::transfer::{self, ArchiveOffer, Inventory, ObjectReport, StateReport, StateRequest, Wanted};
+use logmesh_api::transfer::{self, ALWAYS, ArchiveOffer, Inventory, ObjectReport, StateReport, StateRequest, Wanted};
 use logmesh_bucket::BucketError;
 use logmesh_client::Failure;
 use logmesh_client::client::{Answer, Client, ClientError, Target};
 use logmesh_client::output::{printable, warn};
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::time::Timestamp;
+use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::clock::rfc3339;
 use logmesh_runtime::snapshot::Snapshot;
 use logmesh_store::object::Name;
@@ -115,6 +115,20 @@ impl Link {
     /// Returns when the mesh knows all hours of its archive.
     pub(crate) fn end_restore(&self, again: bool) -> Result<(), Setback> {
         self.accepted(self.client.post(transfer::ARCHIVE_PATH, &[("again", &again.to_string())], &[], b"")?).map(drop)
+    }
+
+    /// Tells the mesh whether these records are still on their way.
+    pub fn set_pending(&self, tenants: &[String], range: TimeRange, is_pending: bool) -> Result<(), Setback> {
+        let limits = [("start", range.start, ALWAYS.start), ("end", range.end, ALWAYS.end)];
+        let limits = Vec::from_iter(limits.iter().filter(|it| it.1 != it.2).map(|it| (it.0, rfc3339(it.1))));
+        let limits = limits.iter().map(|(name, time)| (*name, time.as_str()));
+        let parameters = Vec::from_iter(limits.chain(tenants.iter().map(|tenant| ("tenant", tenant.as_str()))));
+        let answer = match is_pending {
+            true => self.client.post(transfer::PENDING_PATH, &parameters, &[], b"")?,
+            false => self.client.delete(transfer::PENDING_PATH, &parameters, &[])?,
+        };
+        // A node of 0.3.0 lacks the route.
+        if answer.status.as_u16() == 404 { Ok(()) } else { self.accepted(answer).map(drop) }
     }
 
     pub(crate) fn store(&self, name: &Name, object: &[u8], tenants: &[String]) -> Result<ObjectReport, Setback> {

@@ -4,7 +4,9 @@ use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use super::{HOURS, Ran, answers, count, delete, files, objects, push_hour, run_to_end, soon, start_in};
+use logmesh_api::transfer::PENDING_PATH;
+
+use super::{HOUR, HOURS, Ran, answers, count, delete, files, objects, push_hour, run_to_end, soon, start_in};
 use crate::harness::s3::Fault;
 use crate::harness::{Mesh, Node, S3, Weight, free_address, now_nanos};
 
@@ -92,6 +94,37 @@ fn a_bucket_that_fails_loses_nothing() {
     Ran::of(start(&old.nodes[0], "backup verify --from")).ok();
     Ran::of(start(&new.nodes[0], "restore --from")).ok();
     assert_eq!(answers(&new.client(0), now), answers(&old.client(0), now));
+}
+
+#[test]
+fn answers_are_incomplete_until_an_interrupted_restore_is_repeated_or_given_up() {
+    let _turn = Weight::Light.turn();
+    let (old, new, now) = (Mesh::start(1, &[]), Mesh::start(2, &[]), now_nanos());
+    let (place, client) = (old.directory().join("backups"), new.client(1));
+    (3..6).for_each(|hour| push_hour(&old.client(0), now, hour, 10));
+    run_to_end(&old.nodes[0], &format!("backup --to {}", place.display())).ok();
+    let restore = |flags: &str| run_to_end(&new.nodes[0], &format!("restore --from {}{flags}", place.display()));
+    let warns = |since: &str| {
+        let reply = client.get_with("/loki/api/v1/query_range", &[("query", "{app=`web`}"), ("since", since)]).unwrap();
+        reply.text().contains("a restore of this time has not ended") && !reply.is_complete()
+    };
+    let begin =
+        || assert_eq!(client.post(&format!("{PENDING_PATH}?end={}", now - 2 * HOUR), &[], b"").unwrap().status, 204);
+    begin();
+    assert_eq!(["1d", "1h"].map(warns), [true, false]);
+    for flags in [" --no-records", " --tenant shop", " --since 4h"] {
+        restore(flags).ok();
+        assert!(warns("1d"), "{flags}");
+    }
+    restore("").ok();
+    assert!(!warns("1d"));
+    begin();
+    let mut request = client.agent().delete(client.url(PENDING_PATH));
+    if let Some(authorization) = client.authorization() {
+        request = request.header("authorization", authorization);
+    }
+    assert_eq!(request.call().unwrap().status().as_u16(), 204);
+    assert_eq!(count(&client, "default", "{app=\"web\"}"), 30);
 }
 
 #[test]

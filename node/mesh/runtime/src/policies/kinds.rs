@@ -51,6 +51,7 @@ kinds! {
     Class: "retention/", CLASS, Skipped, Reported, Refused, History;
     Expiry: "expired/", SETTING, Merged("times of expired hours"), Reported, Allowed, Never;
     Uncollected: "uncollected/", SETTING, Merged("times of lines that were not collected"), Reported, Allowed, Never;
+    Restoring: "restoring/", SETTING, Skipped, Reported, Allowed, Never;
     Shed: placement::SHED_PREFIX, SETTING, Skipped, Reported, Allowed, Never;
     Deletions: "deletions/", SETTING, Skipped, Reported, Refused, Never;
     TextAhead: "text-ahead/", SETTING, Skipped, Reported, Allowed, Never;

@@ -49,6 +49,7 @@ pub(super) fn all(table: &Arc<PolicyTable>, default: Duration) -> Vec<Object> {
             | Policy::Eviction
             | Policy::Expiry
             | Policy::Uncollected
+            | Policy::Restoring
             | Policy::Shed
             | Policy::Deletions
             | Policy::TextAhead

@@ -18,6 +18,7 @@ use logmesh_query::Masks;
 use logmesh_runtime::announce::MESH_SETTINGS;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::policies::PolicyError;
+use logmesh_runtime::policies::restoring::Restoring;
 use logmesh_runtime::snapshot::Snapshot;
 use logmesh_settings::config::show_mesh_setting;
 use tokio::task::spawn_blocking;
@@ -103,6 +104,17 @@ pub async fn restore_state(
         wait_for_peers(services).await;
     }
     Ok(plan.report)
+}
+
+/// Notes whether these records are still on their way, and returns when the live nodes know it.
+pub async fn set_pending(services: &Services, records: Restoring, is_pending: bool) -> Result<(), TransferError> {
+    services.queries.refuse_while_looking().map_err(|error| TransferError::Unavailable(error.to_string()))?;
+    match is_pending {
+        true => records.begin(&services.policies).await?,
+        false => records.end(&services.policies).await?,
+    }
+    wait_for_peers(services).await;
+    Ok(())
 }
 
 async fn facts(

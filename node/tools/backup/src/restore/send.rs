@@ -6,6 +6,7 @@ use logmesh_api::transfer::{Batches, Inventory, Keeping};
 use logmesh_client::Failure;
 use logmesh_client::time::now;
 use logmesh_protocol::segment::{Class, Window};
+use logmesh_protocol::time::TimeRange;
 use logmesh_store::object::{Footer, Object};
 use parking_lot::Mutex;
 
@@ -51,7 +52,7 @@ impl Sending<'_> {
         let job =
             |entry: Entry| Job { wanted: entry.batches.clone(), entry, fault: None, is_sent: false, has_failed: false };
         let (mut jobs, mut patience) = (Vec::from_iter(objects.into_iter().map(job)), self.link.patience());
-        let mut has_ended = false;
+        let (mut has_begun, mut has_ended) = (false, false);
         loop {
             let inventory = self.progress.time("list", || self.link.insist(Link::inventory))?;
             let sent = jobs.iter().filter(|job| job.is_sent).count();
@@ -68,6 +69,9 @@ impl Sending<'_> {
                     return Ok((jobs, inventory.gaps));
                 }
                 continue;
+            }
+            if !std::mem::replace(&mut has_begun, true) {
+                self.announce(&due)?;
             }
             // The newest records come first, because people wait for them.
             due.sort_by_key(|job| (job.has_failed, std::cmp::Reverse(job.entry.name.window)));
@@ -98,6 +102,14 @@ impl Sending<'_> {
             let unexpired_from = keeping.unexpired_from.max(Window::of(now().saturating_sub(keeping.life)));
             entry.name.window < unexpired_from.max(keeping.unevicted_from)
         })
+    }
+
+    /// Makes the answers about the hours of these jobs incomplete, until the command ends that.
+    fn announce(&self, due: &[&mut Job]) -> Result<(), Failure> {
+        let windows = || due.iter().map(|job| job.entry.name.window);
+        let Some((first, last)) = windows().min().zip(windows().max()) else { return Ok(()) };
+        let range = TimeRange { start: first.start(), end: last.end() };
+        self.link.insist(|link| link.set_pending(self.tenants, range, true))
     }
 
     fn is_due(&self, job: &Job, inventory: &Inventory) -> bool {
