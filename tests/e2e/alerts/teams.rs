@@ -146,6 +146,20 @@ fn a_team_fills_only_its_own_quotas_and_histories() {
     assert_eq!([&pay, &cart].map(|client| client.run("field list").contains("given")), [true, false]);
 }
 
+#[test]
+fn the_log_says_how_many_changes_the_history_leaves_out() {
+    let _turn = Weight::Light.turn();
+    let (mesh, [admin, ..]) = start();
+    let lines = String::from_iter((0..1007).map(|at| format!("user={at}\n")));
+    admin.post("/logmesh/v1/lines?app=a", &[], lines.as_bytes()).unwrap();
+    let rule = named(&json!({ "expr": "sum by (user) (count_over_time({app=`a`} | logfmt [5m]))" }));
+    assert_eq!(post(&admin, RULES, &json!({ "name": "g", "interval": "1s", "rules": [rule] })).status, 202);
+    let line = eventually(LONG_TIMEOUT, "the warning", || {
+        mesh.nodes[0].log().lines().find(|line| line.contains("leaves out changes")).map(str::to_owned)
+    });
+    assert!(line.contains("count=7") || line.contains("\"count\":7"), "{line}");
+}
+
 /// Returns a mesh, its admin, two teams, and a client without a selector.
 fn start() -> (Mesh, [Client; 4]) {
     let mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]);

@@ -12,6 +12,7 @@ use logmesh_runtime::clock::rfc3339;
 use logmesh_runtime::policies::slots::id_of;
 use logmesh_runtime::recorder::{ALERTS_TENANT, Level, OwnRecord, Recorder};
 use tokio::sync::watch;
+use tracing::warn;
 
 use super::groups::StoredGroup;
 use super::state::{Change, Phase};
@@ -44,6 +45,10 @@ impl History {
     /// Records the changes of an evaluation. Never waits.
     pub(super) fn record(&self, group: &StoredGroup, rule: &str, at: Timestamp, changes: Vec<Change>) {
         let masks = self.deleted.borrow().masks.clone();
+        if changes.len() > CHANGES_MAX {
+            let (tenant, count) = (tenant_name(&group.tenant), changes.len() - CHANGES_MAX);
+            warn!(tenant, rule, count, "the history leaves out changes of a rule, because they are too many");
+        }
         for Change { phase, mut alert } in changes.into_iter().take(CHANGES_MAX) {
             alert.strip_if(|quoted| masks.erases(quoted));
             alert.blank(&masks.texts);

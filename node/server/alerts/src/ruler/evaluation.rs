@@ -11,6 +11,7 @@ use logmesh_query::{QueryError, Quoted, Scope};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::recorder::ALERTS_TENANT;
 use tokio::time::{Instant, sleep_until, timeout_at};
+use tracing::warn;
 
 use super::memory::GroupState;
 use super::{Loaded, Ruler, alerting, recording};
@@ -66,6 +67,11 @@ impl<'a> Evaluation<'a> {
             }
             if !alerting::evaluate(self, at, &mut state.rules).await {
                 return;
+            }
+            let count = state.at.map_or(0, |last| times_between(last, at, self.group.interval));
+            if count > 0 {
+                let (tenant, group) = (&self.loaded.stored.tenant, &self.loaded.stored.spec.name);
+                warn!(%tenant, %group, count, "evaluations of a group of rules were skipped, because they were too late");
             }
             state.at = Some(at);
         }
@@ -170,6 +176,11 @@ pub(super) async fn concurrently<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
 /// Returns the time from `earlier` to `later`, or zero.
 pub(super) fn between(earlier: Timestamp, later: Timestamp) -> Duration {
     Duration::from_nanos(later.as_nanos().saturating_sub(earlier.as_nanos()).try_into().unwrap_or(0))
+}
+
+/// Returns the number of evaluations that were due between two others.
+pub(super) fn times_between(earlier: Timestamp, later: Timestamp, interval: Duration) -> u64 {
+    (between(earlier, later).div_duration_f64(interval) as u64).saturating_sub(1)
 }
 
 /// Maximum rules of a group, or alerts of a rule, whose queries run at a time.

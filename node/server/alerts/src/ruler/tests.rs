@@ -191,6 +191,12 @@ async fn a_takeover_keeps_the_time_of_for_and_skips_no_window() {
     assert_eq!([world.told("A"), world.told("B")], ["___ff", "__frr"]);
 }
 
+#[test]
+fn only_the_times_between_two_evaluations_count_as_skipped() {
+    let skipped = |step| evaluation::times_between(time(1), time(step), Duration::from_secs(10));
+    assert_eq!([0, 1, 2, 3, 42].map(skipped), [0, 0, 0, 1, 40]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_node_that_stops_leaves_its_time_to_the_next_one() {
     let (world, rules) = (World::new(&[("A", "_SX_")]), "{alert: A, expr: N}");
