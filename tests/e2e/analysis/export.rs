@@ -48,7 +48,7 @@ fn rows_have_the_labels_fields_and_line_of_the_pipeline() {
     assert_eq!((words.bodies(), &words.rows()[0]["status"]), (vec![lines[0].to_owned()], &json!(503)));
     let raw = Export::new(&mesh, "raw", r#"{app="raw"}"#);
     raw.run(0, &["--no-fields"]);
-    assert!(matches!(&raw.bodies()[..], [line] if line.starts_with("caf") && !line.is_ascii()));
+    assert_eq!(raw.bodies(), [r"caf\xe9 \xff"]);
     let csv = Export { format: "csv", ..Export::new(&mesh, "csv", query) };
     csv.run(0, &[]);
     assert!(fs::read_to_string(&csv.files()[0]).unwrap().contains(",\"'=1+1\","));

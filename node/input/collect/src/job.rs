@@ -8,7 +8,7 @@ use jiff::SignedDuration;
 use jiff::tz::TimeZone;
 use logmesh_base::time::Timestamp;
 use logmesh_ingest::table::Header;
-use logmesh_ingest::text::{Encoding, parse_encoding};
+use logmesh_ingest::text::{Encoding, UTF_8, parse_encoding};
 use logmesh_ingest::timestamps::{TimestampFormat, TimestampReader, zone_named};
 use regex::RegexSet;
 
@@ -30,7 +30,7 @@ pub(crate) struct Job {
     pub(crate) exclude: Vec<Pattern>,
     pub(crate) labels: Labels,
     pub(crate) format: Format,
-    /// `None` if the encoding is detected.
+    /// `None` if it is not named.
     pub(crate) encoding: Option<&'static Encoding>,
     pub(crate) header: Header,
     /// Whether columns become metadata. A job that changes its lines may do so to remove a secret, so it must ask for this.
@@ -60,7 +60,8 @@ impl Job {
             exclude: [globs::exclusions(&job.exclude)?, globs::exclusions(&all.exclude)?].concat(),
             labels: all.labels.clone().into_iter().chain(job.labels.clone()).collect(),
             format: job.format,
-            encoding: parse_encoding(&job.encoding)?,
+            // A runtime writes its own format, whatever bytes the container prints.
+            encoding: parse_encoding(&job.encoding)?.or((job.format != Format::Plain).then_some(UTF_8)),
             header: match job.format {
                 Format::Plain => job.header.parse().map_err(|why| format!("header {:?}: {why}", job.header))?,
                 Format::Docker | Format::Cri if job.header.is_empty() => Header::None,

@@ -5,7 +5,7 @@ use memchr::{memchr, memchr3};
 use thiserror::Error;
 
 use crate::msgpack::Reader;
-use crate::text::{Encoding, utf16_of};
+use crate::text::{Encoding, decode_line, lacks_mark};
 
 /// The way in which a protocol separates its messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub enum Framing {
     /// A message ends with a line feed or a zero byte.
     Delimited,
     /// A message begins with its length, or is delimited (RFC 6587, section 3.4). A carriage return also ends it if a
-    /// priority follows. The connection may be in UTF-16, as PowerShell writes files.
+    /// priority follows. The connection may be in UTF-16 with a byte order mark, as PowerShell writes files.
     Syslog,
     /// A message is one MessagePack value.
     MessagePack,
@@ -51,6 +51,9 @@ pub enum FrameError {
     /// The last message is incomplete.
     #[error("the connection ended in the middle of a message")]
     Incomplete,
+    /// The zero bytes would end a message after each letter.
+    #[error("the connection looks like UTF-16 without a byte order mark; send UTF-8")]
+    Unmarked,
 }
 
 impl Framer {
@@ -74,7 +77,11 @@ impl Framer {
             if head.len() < UTF16_HEAD_BYTES && may_be_utf16 && !has_ended {
                 return Ok(None);
             }
-            self.stream = utf16_of(head).map_or(Stream::Undelimited, Stream::Utf16);
+            if lacks_mark(head) {
+                return Err(FrameError::Unmarked);
+            }
+            let marked = Encoding::for_bom(head).filter(|(encoding, _)| *encoding != encoding_rs::UTF_8);
+            self.stream = marked.map_or(Stream::Undelimited, |(encoding, _)| Stream::Utf16(encoding));
         }
         if let Stream::Utf16(encoding) = self.stream {
             return self.next_utf16(encoding, buffer, has_ended);
@@ -139,8 +146,8 @@ impl Framer {
             }
             self.scanned = if end.is_some() { 0 } else { buffer.len() & !1 };
             let Some(line) = end.map(|end| buffer.split_to(end)) else { break };
-            let (line, _) = encoding.decode_with_bom_removal(&line);
-            let line = line.trim_end_matches(['\r', '\n']);
+            let (line, _) = decode_line(Some(encoding), &line);
+            let line = line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
             if !line.is_empty() {
                 return Ok(Some(Bytes::copy_from_slice(line.as_bytes())));
             }
@@ -168,7 +175,7 @@ fn octet_count(buffer: &[u8]) -> Option<(usize, usize)> {
 
 const COUNT_DIGITS_MAX: usize = 9;
 /// Number of bytes at the beginning of a connection that show whether it is in UTF-16.
-const UTF16_HEAD_BYTES: usize = 4;
+const UTF16_HEAD_BYTES: usize = 5;
 
 #[cfg(test)]
 mod tests {
@@ -203,9 +210,12 @@ mod tests {
             (b"one\rtwo".to_vec(), ["one", "two"]),
             (b"<1>9%\r10%\n<2>b\r<c".to_vec(), ["<1>9%\r10%", "<2>b\r<c"]),
             (utf16("\u{feff}<1>é\r\n\r\n<2>b", u16::to_le_bytes), ["<1>é", "<2>b"]),
-            (utf16("<1>é\n<2>b\n", u16::to_be_bytes), ["<1>é", "<2>b"]),
+            (utf16("\u{feff}<1>é\n<2>b\n", u16::to_be_bytes), ["<1>é", "<2>b"]),
         ] {
             assert_eq!(split(Framing::Syslog, &input, 1).unwrap(), expected);
+        }
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            assert_eq!(split(Framing::Syslog, &utf16("<1>a\n", order), 1), Err(FrameError::Unmarked));
         }
     }
 

@@ -379,8 +379,8 @@ mod tests {
 
     #[test]
     fn invalid_utf8_is_replaced() {
-        assert_eq!(Json::new(b"\"a\xffb\"").string("").unwrap(), "a\u{fffd}b");
-        assert_eq!(Json::new(b"\"a\xff\\nb\"").string("").unwrap(), "a\u{fffd}\nb");
+        assert_eq!(Json::new(b"\"a\xffb\"").string("").unwrap(), r"a\xffb");
+        assert_eq!(Json::new(b"\"a\xff\\nb\"").string("").unwrap(), "a\\xff\nb");
     }
 
     #[test]

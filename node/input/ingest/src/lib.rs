@@ -5,8 +5,8 @@
 //! the body where it can. A record beyond a limit is adapted if possible, or else rejected with a reason. Only a body
 //! that cannot be decoded at all is a [`BodyError`]. [`Limits`] bounds the memory that any body can make a decoder allocate.
 //!
-//! No decoder reads a clock (`now` is an argument) or any file but a time zone, and no input causes a panic. A line
-//! that is not UTF-8 is read as Windows-1252 or gets U+FFFD, because a damaged line is better than none.
+//! No decoder reads a clock (`now` is an argument) or any file but a time zone, and no input causes a panic. Bytes
+//! that are not UTF-8 are kept as `\xNN`, because a damaged line is better than none.
 
 mod accepted;
 mod adapted;

@@ -19,7 +19,7 @@ use crate::metadata::Metadata;
 use crate::order::{Order, Repeats};
 use crate::shift::Shift;
 use crate::table::{Columns, Header, Row, Rows};
-use crate::text::{Encoding, Splitter, parse_encoding};
+use crate::text::{Encoding, Splitter, UNMARKED, describe_misencoded, parse_encoding};
 use crate::timestamps::{Finding, Neighbours, TimestampFormat, TimestampReader, zone_named};
 
 /// The statements of a sender about its lines.
@@ -90,17 +90,29 @@ pub fn decode_as(
         collector.push(stream, times.of(record, &row, rest), &metadata, record)
     };
     let (mut rows, mut finished, mut rest) = (Rows::new(&Header::Auto), Vec::new(), body);
-    for line in Splitter::new(encoding, usize::MAX).lines(body, true) {
+    let (mut splitter, mut misencoded) = (Splitter::new(encoding, usize::MAX), 0);
+    for line in splitter.lines(body, true) {
         rest = rest.get(line.length..).unwrap_or_default();
+        misencoded += u64::from(line.is_misencoded);
         let is_row = rows.add(&line.text, |columns, row| finished.push((columns, row)));
         finished.drain(..).try_for_each(|(columns, row)| push(Some(&columns), &row, &[]))?;
         if !is_row && !line.is_blank() {
             push(None, &line.text, rest)?;
         }
     }
+    if splitter.is_unmarked() {
+        return Err(BodyError::Malformed(format!("the body is not read: {UNMARKED} as the charset of Content-Type")));
+    }
     rows.finish(|columns, row| finished.push((columns, row)));
     finished.iter().try_for_each(|(columns, row)| push(Some(columns), row, &[]))?;
-    Ok(Accepted { doubts: times.doubts, ..collector.finish() })
+    let mut accepted = Accepted { doubts: times.doubts, ..collector.finish() };
+    if misencoded > 0 {
+        accepted.adapted.count = accepted.adapted.count.max(misencoded);
+        accepted
+            .adapted
+            .explain(Some("charset"), || describe_misencoded(encoding) + "; name it as the charset of Content-Type");
+    }
+    Ok(accepted)
 }
 
 /// Returns the shift that `logmesh push` gives a file with this text.
@@ -302,12 +314,15 @@ mod tests {
         let utf16: Vec<u8> = "\u{feff}[{\r\n \"a\": 1\r\n}]".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for (content_type, body, line) in [
             (None, &utf16[..], r#"{"a":1}"#),
-            (None, b"gr\xfcn\r", "grün"),
+            (None, b"gr\xfcn\r", r"gr\xfcn"),
+            (Some("text/plain; charset=utf-16le"), &utf16[2..], r#"{"a":1}"#),
             (Some("text/plain; Charset=\"windows-1251\""), b"\xe4\xe0", "да"),
             (Some("text/plain; charset=ISO-8859-1"), "grün".as_bytes(), "grün"),
         ] {
             assert_eq!(times_and_lines([content_type, None, None], body), [(0, line.to_owned())]);
         }
+        assert!(decode(b"\xfc", &labels(), &plain_limits(), NOW).unwrap().adapted.to_string().contains("charset"));
+        assert!(decode(&utf16[2..], &labels(), &plain_limits(), NOW).unwrap_err().to_string().contains("charset"));
     }
 
     #[test]
@@ -347,8 +362,10 @@ mod tests {
         fn random_bytes_never_panic(bytes in vec(any::<u8>(), 0..64), change: (usize, u8), cut: usize) {
             let json = br#"{"a":[1,{"b":"\"\\"}],"time":"2023-11-14T22:13:19.123Z","ts":"1700000000000"}"#;
             for body in [bytes, corrupt(json, change, cut)] {
-                let accepted = decode(&body, &labels(), &plain_limits(), NOW).unwrap();
-                rows(&accepted);
+                match decode(&body, &labels(), &plain_limits(), NOW) {
+                    Ok(accepted) => drop(rows(&accepted)),
+                    Err(error) => assert!(error.to_string().contains(UNMARKED)),
+                }
             }
         }
     }

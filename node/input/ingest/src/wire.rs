@@ -114,7 +114,7 @@ impl<'a> Scalar<'a> {
 /// Returns `bytes` as text. Copies them only if they are not UTF-8.
 #[inline]
 pub(crate) fn text(bytes: &[u8]) -> Cow<'_, str> {
-    crate::text::guess(bytes).0
+    crate::text::decode_bytes(None, bytes).0
 }
 
 /// Why a protobuf message is invalid.

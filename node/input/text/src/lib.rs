@@ -10,33 +10,18 @@ mod tests;
 
 use std::borrow::Cow;
 
-pub use encoding_rs::Encoding;
+pub use encoding_rs::{Encoding, UTF_8};
 
-pub use self::encoding::{describe_misencoded, guess, is_text, parse_encoding, unfinished_bytes, utf16_of};
-pub use self::file::{FILE_BYTES_MAX, cause_near, read_all, read_file, read_line};
+pub use self::encoding::{
+    UNMARKED, decode_bytes, decode_line, describe_misencoded, is_text, lacks_mark, parse_encoding, unfinished_bytes,
+};
+pub use self::file::{FILE_BYTES_MAX, NotText, cause_near, decode, read_all, read_file, read_line};
 pub use self::split::{Line, Lines, Splitter};
 
-/// Decodes a whole file, such as a configuration. Removes its byte order mark, and those of files that were appended to it. In
-/// a file without line feeds, carriage returns become line feeds.
-pub fn decode(bytes: &[u8]) -> String {
-    let text = encoding::utf32(bytes).map_or_else(|| message(bytes), Cow::Owned);
-    let text = text.trim_start_matches('\u{feff}').replace("\n\u{feff}", "\n");
-    if text.contains('\n') { text } else { text.replace('\r', "\n") }
-}
-
-/// Decodes a line of a source in `encoding`, which is detected if it is `None`. Also returns whether it is not valid.
-#[inline]
-pub fn decode_line<'b>(encoding: Option<&'static Encoding>, bytes: &'b [u8]) -> (Cow<'b, str>, bool) {
-    encoding.map_or_else(|| guess(bytes), |encoding| encoding.decode_without_bom_handling(bytes))
-}
-
-/// Decodes one message in UTF-8, UTF-16 or Windows-1252, and removes its byte order mark.
+/// Decodes one message, which is UTF-8 unless it has a byte order mark.
 pub fn message(bytes: &[u8]) -> Cow<'_, str> {
-    let may_be_utf16 = bytes.iter().take(2).any(|byte| matches!(byte, 0 | 0xff));
-    match may_be_utf16.then(|| utf16_of(bytes)).flatten() {
-        Some(encoding) => encoding.decode_with_bom_removal(bytes).0,
-        None => guess(bytes.strip_prefix(encoding::UTF8_MARK).unwrap_or(bytes)).0,
-    }
+    let (encoding, mark_bytes) = Encoding::for_bom(bytes).unzip();
+    decode_line(encoding, &bytes[mark_bytes.unwrap_or(0)..]).0
 }
 
 /// Returns a line without the control sequences of terminals, such as `ESC [ 31 m` (ECMA-48, section 5.4).

@@ -6,20 +6,20 @@ use std::ops::Range;
 use encoding_rs::{Encoding, UTF_8, UTF_16LE};
 use memchr::{memchr, memchr2};
 
-use super::decode_line;
-use super::encoding::{UTF8_MARK, begins_with_utf8, is_utf16, stray_bytes, stray_utf16, utf16_of, zeros};
+use super::encoding::{decode_line, is_utf16, lacks_mark, zeros};
 use super::objects::{self, Next};
 
 /// Splits one source into lines. It needs only the first bytes of the source to continue after any line.
 ///
 /// A line ends with LF or CRLF. CR alone ends a line only while the source has shown no LF, because progress bars write
 /// CR within their lines. In a JSON export, each object is a line.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Splitter {
     /// The encoding that the user has named.
     named: Option<&'static Encoding>,
-    /// The encoding of the source. Without one, each line is UTF-8 or Windows-1252.
+    /// The encoding of the source. `None` is UTF-8.
     encoding: Option<&'static Encoding>,
+    is_unmarked: bool,
     line_bytes_max: usize,
     /// Whether the beginning of the source has been seen.
     has_head: bool,
@@ -27,6 +27,7 @@ pub struct Splitter {
     line_end: Option<u8>,
     /// Whether the source is a JSON export. `None` if its first bytes leave that open.
     is_export: Option<bool>,
+    finds_exports: bool,
     /// Number of characters of an export that are known not to be JSON.
     text_ahead: usize,
 }
@@ -69,11 +70,20 @@ impl Line<'_> {
 }
 
 impl Splitter {
-    /// Returns a splitter for a source in `encoding`, which is detected if it is `None`. A byte order mark overrides it.
+    /// Returns a splitter for a source in `encoding`, or in UTF-8 without one. A byte order mark overrides it.
     /// A line that has no end within `line_bytes_max` is cut.
     pub fn new(encoding: Option<&'static Encoding>, line_bytes_max: usize) -> Self {
-        let (line_end, is_export) = (None, None);
-        Self { named: encoding, encoding, line_bytes_max, has_head: false, line_end, is_export, text_ahead: 0 }
+        Self { named: encoding, encoding, line_bytes_max, finds_exports: true, ..Self::default() }
+    }
+
+    /// Splits a JSON export like other text.
+    pub fn without_exports(self) -> Self {
+        Self { finds_exports: false, ..self }
+    }
+
+    /// Returns whether the source [`lacks_mark`] and a named encoding. It then has no lines, and the caller must say why.
+    pub fn is_unmarked(&self) -> bool {
+        self.is_unmarked
     }
 
     /// Notes the first bytes of the source. This is necessary only if reading does not begin with them.
@@ -110,15 +120,11 @@ impl Splitter {
     fn detect(&mut self, head: &[u8]) {
         let head = &head[zeros(head) & !1..];
         let head = &head[..head.len().min(HEAD_BYTES_MAX)];
-        self.encoding = match Encoding::for_bom(head) {
-            // Programs append Latin-1 even to a file with the mark of UTF-8.
-            Some((encoding, _)) if encoding == UTF_8 => self.named.and(Some(UTF_8)),
-            Some((encoding, _)) => Some(encoding),
-            None => self.named.or_else(|| utf16_of(head).filter(|_| !begins_with_utf8(head))),
-        };
+        let marked = Encoding::for_bom(head).map(|(encoding, _)| encoding);
+        self.encoding = marked.or(self.named).filter(|encoding| *encoding != UTF_8);
+        self.is_unmarked = self.named.is_none() && lacks_mark(head);
         let units = self.units(head, false);
-        let may_be_utf16 = head.len() < 4 && head.contains(&0) && self.encoding.is_none();
-        self.is_export = objects::is_export(&units[padding(&units)..]).filter(|_| !may_be_utf16);
+        self.is_export = if self.finds_exports { objects::is_export(&units[padding(&units)..]) } else { Some(false) };
     }
 
     /// Returns one byte for each unit, so that UTF-16 is searched like UTF-8. A byte order mark becomes a zero, and other
@@ -156,7 +162,7 @@ impl<'b> Iterator for Lines<'_, 'b> {
 
     #[inline]
     fn next(&mut self) -> Option<Line<'b>> {
-        let rest = self.units.get(self.at..).filter(|rest| !rest.is_empty())?;
+        let rest = self.units.get(self.at..).filter(|rest| !rest.is_empty() && !self.splitter.is_unmarked)?;
         let is_full = rest.len() * self.unit_bytes >= self.splitter.line_bytes_max;
         let is_all = self.is_final || is_full;
         if let bytes @ [0, 0, ..] = &self.bytes[self.at * self.unit_bytes..] {
@@ -203,11 +209,7 @@ impl<'b> Lines<'_, 'b> {
         let end = text.end - units[start..].iter().rev().take_while(|byte| matches!(byte, b'\r' | 0)).count();
         let offset = |units: usize| ((self.at + units) * self.unit_bytes).min(self.bytes.len());
         let (bytes, taken) = (&self.bytes[offset(start)..offset(end)], offset(length) - offset(0));
-        let stray = if self.unit_bytes == 1 { stray_utf16(bytes) } else { stray_bytes(bytes) };
-        let (text, is_misencoded) = match stray {
-            Some(text) => (text.into(), true),
-            None => decode_line(self.splitter.encoding, bytes),
-        };
+        let (text, is_misencoded) = decode_line(self.splitter.encoding, bytes);
         self.splitter.has_head = true;
         Line { text, bytes, length: taken, is_misencoded, ..self.skip(length) }
     }
@@ -243,5 +245,6 @@ fn padding(units: &[u8]) -> usize {
     hole + if units[hole..].starts_with(UTF8_MARK) { UTF8_MARK.len() } else { 0 }
 }
 
+const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Maximum bytes at the beginning of a source that decide how it is read.
 const HEAD_BYTES_MAX: usize = 8 << 10;

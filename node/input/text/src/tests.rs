@@ -29,15 +29,11 @@ fn check(bytes: &[u8], expected: &[&str]) {
     }
 }
 
-/// Returns text in each encoding that is detected, with and without a mark.
-fn encodings(text: &str) -> Vec<Vec<u8>> {
-    let mut all = vec![encoding_rs::WINDOWS_1252.encode(text).0.into_owned()];
-    for text in [text.to_owned(), format!("\u{feff}{text}")] {
-        all.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
-        all.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
-        all.push(text.into_bytes());
-    }
-    all
+/// Returns text in UTF-8, and in each encoding that has a mark.
+fn encodings(text: &str) -> [Vec<u8>; 4] {
+    let marked = format!("\u{feff}{text}");
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
+    [text.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), marked.clone().into()]
 }
 
 /// Checks text with each line end, in each encoding, and after a hole.
@@ -112,26 +108,35 @@ fn other_text_stays_as_it_is() {
 }
 
 #[test]
-fn each_line_has_its_own_encoding_and_mark() {
-    check(b"gr\xfcn\ngr\xc3\xbcn\r\r\n\xef\xbb\xbfb\n\0\0\0c\0\0\n", &["grün", "grün", "b", "c"]);
+fn invalid_bytes_are_kept_and_each_line_may_have_a_mark() {
+    check(b"gr\xfcn\ngr\xc3\xbcn\r\r\n\xef\xbb\xbfb\n\0\0\0c\0\0\n", &[r"gr\xfcn", "grün", "b", "c"]);
     check(b"\0\0\0\0\0odd hole\n", &["odd hole"]);
-    check(b"gr\xc3\xbcn \xe4\ncut \xc3\nno text \xff", &["grün \u{fffd}", "cut \u{fffd}", "no text \u{fffd}"]);
-    for line in ["10:00 连接数据库失败，正在重新尝试连接", "10:00:01 そうですね……それでは上へ"]
+    check(b"gr\xc3\xbcn \xe4\ncut \xe2\x82\nno text \xff", &[r"grün \xe4", r"cut \xe2\x82", r"no text \xff"]);
+    assert_eq!(decode_line(None, &b"\xfc\xc3\xbc".repeat(999)).0, r"\xfcü".repeat(999));
+}
+
+#[test]
+fn utf16_without_a_mark_has_no_lines_until_it_is_named() {
+    for line in ["10:00 连接数据库失败，正在重新尝试连接", "10:00:01 そうですね……それでは上へ", "пароль=secret"]
     {
-        check(&line.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>(), &[line]);
+        let [_, little, big, _] = encodings(&format!("{line}\r\n"));
+        for (name, marked) in [("utf-16le", little), ("utf-16be", big)] {
+            let mut splitter = Splitter::new(None, 999);
+            assert!(splitter.lines(&marked[2..], true).next().is_none() && splitter.is_unmarked(), "{line}");
+            assert_eq!(split(name, &marked[2..], 1, 999), [line]);
+            check(&marked, &[line]);
+        }
     }
 }
 
 #[test]
-fn lines_that_are_appended_in_another_encoding_stay_readable_and_are_reported() {
+fn lines_that_are_appended_in_another_encoding_hide_no_secret_and_are_reported() {
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let long = "10:00 a line in UTF-8\n".repeat(60);
     for (bytes, last) in [
-        ([long.as_bytes(), &utf16("10:01 first\r\n10:02 Größe 5 €\r\n")].concat(), "10:02 Größe 5 €"),
-        ([&b"one\n"[..], &utf16("\u{feff}two\n")].concat(), "two"),
-        (["10:00 café 日本\r\n".as_bytes(), &utf16("10:01 café 日本\r\n")].concat(), "10:01 café 日本"),
-        ([&utf16("10:00 café 日本\r\n"), "10:01 café 日本\r\n".as_bytes()].concat(), "10:01 café 日本"),
-        ([long.as_bytes(), &utf16("\u{feff}10:01 appended\r\n")].concat(), "10:01 appended"),
+        ([long.as_bytes(), &utf16("10:01 first\r\n10:02 pw=Größe\r\n")].concat(), r"10:02 pw=Gr\xf6\xdfe"),
+        ([&b"one\n"[..], &utf16("\u{feff}two\n")].concat(), r"\xff\xfetwo"),
+        ([&utf16("\u{feff}10:00 café 日本\r\n"), "10:01 café 日本\r\n".as_bytes()].concat(), "10:01 café 日本"),
         ([&utf16("\u{feff}10:00 first\r\n"), "10:01 grün appended\n".as_bytes()].concat(), "10:01 grün appended"),
     ] {
         let mut splitter = Splitter::new(None, 999);
@@ -147,8 +152,10 @@ fn a_named_encoding_applies_unless_there_is_a_mark() {
         ("latin-1", b"\xc3\xbc", "Ã¼", false),
         ("latin1", b"\xef\xbb\xbf\xc3\xbc", "ü", false),
         ("utf-16-le", b"\x0a\x4e", "上", false),
-        ("utf_8", b"gr\xfcn", "gr\u{fffd}n", true),
-        ("auto", b"gr\xfcn", "grün", true),
+        ("utf_8", b"gr\xfcn", r"gr\xfcn", true),
+        ("auto", b"gr\xfcn", r"gr\xfcn", true),
+        ("shift_jis", b"\x93\xfa\x93 a\x93", r"日\x93 a\x93", true),
+        ("utf-16le", b"a\0\0\xd8b\0", r"a\x00\xd8b", true),
     ] {
         let line = Splitter::new(parse_encoding(encoding).unwrap(), 99).lines(bytes, true).next().unwrap();
         assert_eq!((&*line.text, line.is_misencoded), (expected, is_misencoded), "{encoding}");
@@ -159,7 +166,7 @@ fn a_named_encoding_applies_unless_there_is_a_mark() {
 #[test]
 fn a_long_line_is_cut_between_characters() {
     let line = "ab😀€".repeat(30);
-    for bytes in &encodings(&line)[4..] {
+    for bytes in &encodings(&line) {
         let pieces = split("", bytes, 5, 16);
         assert!(pieces.len() > 9 && pieces.concat() == line, "{pieces:?}");
     }
@@ -178,7 +185,7 @@ fn an_export_can_be_larger_than_a_line_and_continues_after_any_object() {
 fn a_whole_file_is_decoded() {
     for end in ["\n", "\r"] {
         for bytes in encodings(&"[node]\nname = \"é\"\n".replace('\n', end)) {
-            assert_eq!(decode(&bytes), "[node]\nname = \"é\"\n");
+            assert_eq!(decode(&bytes).unwrap(), "[node]\nname = \"é\"\n");
         }
     }
 }
@@ -209,11 +216,12 @@ fn colours_are_removed() {
 proptest! {
     #[test]
     fn every_byte_is_consumed(
+        name in select(vec!["utf-8", "utf-16be", "gb18030", "iso-2022-jp"]),
         start in select(vec![&b""[..], b"\xff\xfe", b"[{\"", b"{\n\""]),
         rest in vec(prop_oneof![1 => any::<u8>(), 9 => select(&b"[]{}\"\":,1\n\r\0\0"[..])], 0..60),
         piece_bytes in 1..30usize,
     ) {
-        split("", &[start, &rest].concat(), piece_bytes, 16);
+        split(name, &[start, &rest].concat(), piece_bytes, 16);
     }
 
     #[test]
@@ -225,15 +233,15 @@ proptest! {
 
 #[test]
 fn a_saved_file_has_the_same_text_in_each_encoding() {
-    let utf32 = "\u{feff}pässword\r\n".chars().flat_map(|it| u32::from(it).to_be_bytes()).collect();
     for bytes in encodings("pässword\r\n") {
         assert_eq!(read_all(&bytes[..], 100).unwrap(), "pässword\r\n");
         assert_eq!(read_line(&bytes[..]).unwrap(), "pässword\r\n");
     }
-    for (bytes, text) in
-        [(utf32, "pässword\r\n"), (Vec::from("\u{feff}a\n\u{feff}b"), "a\nb"), (" a\tb \n\n".into(), " a\tb \n\n")]
-    {
-        assert_eq!(decode(&bytes), text);
+    for (bytes, text) in [("\u{feff}a\n\u{feff}b", "a\nb"), (" a\tb \n\n", " a\tb \n\n")] {
+        assert_eq!(decode(bytes.as_bytes()).unwrap(), text);
+    }
+    for (bytes, line, column) in [(&b"a\np\xe4ss"[..], 2, 2), (b"a\0b\0", 1, 2), (b"\xff\xfe\0\0a\0\0\0", 1, 1)] {
+        assert_eq!(decode(bytes), Err(NotText { line, column }));
     }
     assert!(read_all(&b"abc"[..], 2).unwrap_err().to_string().contains("more than 2 bytes"));
 }

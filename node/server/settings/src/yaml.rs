@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::LazyLock;
 
+use logmesh_ingest::text::{self, NotText};
 use logmesh_template::{Interrupt, Interrupted};
 use regex::Regex;
 use thiserror::Error;
@@ -65,26 +66,14 @@ pub struct Reader {
     repeated_bytes: usize,
 }
 
-/// Decodes UTF-8 or UTF-16, and normalises the line ends. Guesses no other encoding, because a rule with a wrong character
-/// would silently match nothing.
+/// Decodes a file, and normalises its line ends.
 pub fn decode(bytes: &[u8]) -> Result<String, Mistake> {
-    if let Some(error) = str::from_utf8(bytes).err().filter(|_| !bytes.contains(&0)) {
-        return Err(not_text(&bytes[..error.valid_up_to()]));
-    }
-    let text = logmesh_ingest::text::decode(bytes);
-    if let Some(at) = text.find('\0') {
-        return Err(not_text(&text.as_bytes()[..at]));
-    }
+    let message = "this is not text in UTF-8; save the file with that encoding".to_owned();
+    let text = text::decode(bytes).map_err(|NotText { line, column }| Mistake { line, column, message })?;
     // JSON can write a character as two escapes, which YAML does not know.
     let json = text.contains("\\ud").then(|| serde_json::from_str::<serde_json::Value>(&text).ok()).flatten();
     let text = json.map_or(text, |json| json.to_string());
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
-}
-
-fn not_text(before: &[u8]) -> Mistake {
-    let before = String::from_utf8_lossy(before);
-    let (line, column) = (before.split('\n').count(), before.chars().rev().take_while(|c| *c != '\n').count() + 1);
-    Mistake { line, column, message: "this is not text in UTF-8; save the file with that encoding".to_owned() }
 }
 
 impl Reader {
@@ -166,7 +155,7 @@ pub fn offset_of(text: &str, line: usize, column: usize) -> usize {
 
 /// Adds a cause that an editor may not show, if the line of an error or a neighbour has one.
 pub fn explain(source: &str, error: &mut Mistake) {
-    error.message.extend(logmesh_ingest::text::cause_near(source, error.line));
+    error.message.extend(text::cause_near(source, error.line));
 }
 
 struct Loader<'t> {

@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 use logmesh_collect::{Joinable, Joiner, Multiline};
 use logmesh_ingest::PIECE;
 use logmesh_ingest::table::{Columns, Header, Row, Rows};
-use logmesh_ingest::text::{Encoding, Splitter};
+use logmesh_ingest::text::{Encoding, Splitter, UNMARKED};
 
 /// The way in which a source is read.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reading {
-    /// `None` if the encoding is detected.
+    /// `None` if it is not named.
     pub(super) encoding: Option<&'static Encoding>,
     pub(super) multiline: Option<Multiline>,
     pub(super) header: Header,
@@ -148,6 +148,9 @@ impl Pieces {
             let is_due = self.reading.quiet.is_some_and(|quiet| since.elapsed() >= 2 * quiet);
             if self.ended || is_quiet || is_due || self.pending.len() >= self.full_bytes {
                 let piece = self.cut(is_quiet);
+                if self.splitter.is_unmarked() {
+                    return Err(io::Error::other(format!("{UNMARKED} with `logmesh push --encoding`")));
+                }
                 if !piece.records.is_empty() || piece.misencoded > 0 {
                     return Ok(Some(piece));
                 }

@@ -47,7 +47,7 @@ pub(super) struct Push {
     /// machine]
     #[arg(long, value_name = "ZONE", value_parser = parse_time_zone)]
     time_zone: Option<TimeZone>,
-    /// The encoding of the files: auto (UTF-8, UTF-16 or Latin-1), or a name such as utf-16le, windows-1251 or shift_jis
+    /// The encoding of the files: auto (UTF-8), or a name such as latin1, utf-16le or shift_jis. A byte order mark wins
     #[arg(long, value_name = "NAME", default_value = "auto", value_parser = parse_text_encoding)]
     encoding: TextEncoding,
     /// Join the lines of stack traces: none, java, python, go, node, dotnet, ruby, php, rust, auto (all of them), or a
@@ -86,7 +86,7 @@ pub(super) struct Push {
 #[derive(Clone, Debug)]
 struct TimeFormat(Option<TimestampFormat>);
 
-/// The encoding of the files. With `None`, it is detected.
+/// The encoding of the files. `None` stands for `auto`.
 #[derive(Clone, Debug)]
 struct TextEncoding(Option<&'static Encoding>);
 

@@ -4,7 +4,7 @@ use regex::Regex;
 
 /// Returns the refusal for a file that could not be imported, if it belongs to another program.
 pub(super) fn refusal(bytes: &[u8]) -> Option<String> {
-    let text = logmesh_ingest::text::decode(bytes);
+    let text = logmesh_ingest::text::decode(bytes).ok()?;
     let has = |mark: &str| Regex::new(&format!("(?m-u)^(?:{mark})")).expect("the marks are valid").is_match(&text);
     if has("scrape_configs:") {
         return None;

@@ -33,23 +33,45 @@ fn commands_read_their_files_in_each_encoding() {
     let mut node = host.plan().set("LOGMESH_HTTP_AUTH", "tokens").start();
     node.wait_ready();
     let token = crate::access::tokens::create(&node, "--right admin");
-    let encodings: [fn(&str) -> Vec<u8>; 4] = [
+    let encodings: [fn(&str) -> Vec<u8>; 3] = [
         |text| format!("\u{feff}{text}\r\n").into_bytes(),
         |text| format!("\u{feff}{text}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        |text| format!("\u{feff}{text}\n").chars().flat_map(|it| u32::from(it).to_le_bytes()).collect(),
+        |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_be_bytes).collect(),
     ];
-    for (at, encode) in encodings.into_iter().enumerate() {
+    for encode in encodings {
         for (name, text) in [("token", &*token), ("query", r#"{app="grün"}"#), ("lines", "a\r\npassword=grün")] {
             fs::write(host.path(name), encode(text)).unwrap();
         }
         let (logmesh, url) = (binary().display().to_string(), node.client().url(""));
         host.run(&format!("{logmesh} delete --query-file query --since 1h --yes --token-file token --node {url}"));
-        // Logs are not read in UTF-32.
-        if at < 3 {
-            host.run(&format!(
-                "test $({logmesh} rules test --redact --regex '^a$|grün' <lines | grep -c redacted) = 2"
-            ));
-        }
+        host.run(&format!("test $({logmesh} rules test --redact --regex '^a$|grün' <lines | grep -c redacted) = 2"));
     }
+}
+
+#[test]
+fn no_encoding_hides_a_secret_from_redaction() {
+    let (_turn, host) = (Weight::Light.turn(), Host::new());
+    let utf16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    let mut node = host.plan().set("LOGMESH_COLLECT_PATHS", &host.path("*.log")).start();
+    node.wait_ready();
+    let url = node.client().url("");
+    let run = |arguments: &[&str]| run_logmesh(&[arguments, &["--node", &url]].concat());
+    let (status, _, errors) = run(&["rules", "add", "a", "--redact", "--regex", r"(pw|пароль)=\w+", "--yes"]);
+    assert!(status.success(), "{errors}");
+    for (name, bytes) in [
+        ("unmarked.log", utf16("пароль=hunter2\r\n")),
+        ("latin1.log", b"pw=gr\xfcnhunter2\n".to_vec()),
+        ("appended.log", [b"first\n".to_vec(), utf16("then pw=hunter2\r\n")].concat()),
+        ("reverse.log", [utf16("\u{feff}first\r\n"), b"then pw=hunter2\r\n".to_vec(), utf16("\n")].concat()),
+    ] {
+        fs::write(host.path(name), &bytes).unwrap();
+        let (status, _, errors) = run_logmesh(&["push", &host.path(name), "--to", &url]);
+        assert!(status.success() != (name == "unmarked.log") && errors.contains("--encoding"), "{name}: {errors}");
+        let reply = node.client().post("/logmesh/v1/lines?job=http", &[], &bytes).unwrap();
+        assert_eq!(reply.status == 400, name == "unmarked.log", "{name}");
+    }
+    wait_count(&node, r#"{job=~"files|push|http"} |~ `^(then )?\[redacted\]$`"#, 9);
+    assert_eq!(count(&node.client(), r#"{job=~"files|push|http"} != "first""#), 9);
+    let shown = run(&["status"]).1;
+    assert!(shown.contains("unmarked.log: it looks like UTF-16") && shown.contains(r"kept as \xNN"), "{shown}");
 }

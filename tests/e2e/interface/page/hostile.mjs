@@ -51,7 +51,7 @@ await run(async open => {
     const page = await open(nodes[0], options);
     const name = options.width ? "narrow-" : "";
     await finds(page, Object.keys(LINES).length + 1);
-    await page.locator(".row", { hasText: "invalid \ufffd\ufffd bytes" }).waitFor();
+    await page.locator(".row", { hasText: "invalid \\xff\\xfe bytes" }).waitFor();
     await look(page, `${name}all`);
     const overlap = () =>
       page.evaluate(() => {

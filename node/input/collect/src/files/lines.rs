@@ -141,8 +141,13 @@ impl Lines {
     /// Returns the number of bytes at the end that must wait for the rest of their character.
     pub(super) fn waiting_bytes(&self, job: &Job, bytes: &[u8]) -> usize {
         let unfinished = if self.splitter.unit_bytes() == 1 { unfinished_bytes(bytes) } else { 0 };
-        // A single byte can also be a letter of Latin-1.
-        if unfinished != 1 || decode_line(job.encoding, bytes).0.ends_with('\u{fffd}') { unfinished } else { 0 }
+        // In another encoding, a single byte can be a whole letter.
+        if unfinished != 1 || decode_line(job.encoding, bytes).1 { unfinished } else { 0 }
+    }
+
+    /// Returns whether the file must wait until its encoding is named.
+    pub(super) fn is_unmarked(&self) -> bool {
+        self.splitter.is_unmarked()
     }
 
     /// Returns whether `bytes` begin with a whole line.

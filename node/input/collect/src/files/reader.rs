@@ -9,7 +9,7 @@ use std::time::Duration;
 use logmesh_base::time::Timestamp;
 use logmesh_ingest::CutAt;
 use logmesh_ingest::table::{LOCAL_NUMBERS, Row, UNFIT};
-use logmesh_ingest::text::describe_misencoded;
+use logmesh_ingest::text::{UNMARKED, describe_misencoded};
 
 use super::content::Content;
 use super::dating::{Bounds, Dating, Source};
@@ -317,6 +317,10 @@ impl Reader {
             bytes.truncate(bytes.len() - self.lines.waiting_bytes(context.job, &bytes));
         }
         let dated = self.lines.consume(context.job, context.now, &bytes, is_final);
+        if self.lines.is_unmarked() {
+            self.state = State::Behind;
+            return Err(io::Error::other(format!("{UNMARKED} with `encoding` in a job of collect.jobs")));
+        }
         if self.lines.offset > offset {
             position.fingerprint.set_tail(offset, &bytes[..(self.lines.offset - offset) as usize], dated);
         }

@@ -75,7 +75,7 @@ fn encodings_are_decoded_even_if_the_bytes_arrive_one_by_one() {
         ("shift_jis", b"\x93\xfa\x96\x7b\nb\n".to_vec(), "日本"),
         ("utf-16be", utf16("上Ā\u{a05}\nb\n", u16::to_be_bytes), "上Ā\u{a05}"),
         ("", utf16("\u{feff}上\r\nb\r\n", u16::to_le_bytes), "上"),
-        ("", b"a\xff\nb\n".to_vec(), "a\u{fffd}"),
+        ("", b"a\xff\nb\n".to_vec(), r"a\xff"),
     ] {
         let mut world = World::new();
         world.settings.jobs[0].encoding = encoding.into();
@@ -97,8 +97,7 @@ fn the_variants_of_a_file_have_the_same_records_although_the_node_is_killed() {
         format!("{}\r", objects.join("\r")).into_bytes(),
         format!("\0\0\0\0{}\n", objects.join("\n")).into_bytes(),
         format!("[{}]", objects.join(",")).into_bytes(),
-        format!("{}\n", objects.join("\n")).chars().map(|character| character as u8).collect(),
-        utf16(&format!("{}\r\n", objects.join("\r\n"))),
+        utf16(&format!("\u{feff}{}\r\n", objects.join("\r\n"))),
         utf16("\u{feff}[\r\n {\r\n  \"a\": \"grün\"\r\n },\r\n {\r\n  \"b\": [2]\r\n }\r\n]\r\n"),
     ] {
         let mut world = World::new();
@@ -116,7 +115,7 @@ fn a_large_export_and_a_long_hole_are_read() {
     let objects: Vec<String> = (0..3000).map(|number| format!(r#"{{"n":"{number:500}"}}"#)).collect();
     let mut world = World::new();
     world.append("a.log", format!("[{}]", objects.join(",")));
-    world.append("b.log", [vec![0; 3 << 19], b"t\0e\0x\0t\0\n\0".to_vec()].concat());
+    world.append("b.log", [vec![0; 3 << 19], b"\xff\xfet\0e\0x\0t\0\n\0".to_vec()].concat());
     world.settle();
     let (text, json): (Vec<&str>, Vec<&str>) = world.lines().into_iter().partition(|line| *line == "text");
     assert!(text.len() == 1 && json == objects);
@@ -129,10 +128,26 @@ fn a_position_from_reading_utf16_as_utf8_is_kept() {
     world.append("a.log", b"o\0l\0d\0\n\0");
     world.poll(1);
     world.kill();
-    world.settings.jobs[0].encoding = String::new();
+    world.settings.jobs[0].encoding = "utf-16le".into();
     world.append("a.log", b"n\0e\0w\0\n\0");
     world.settle();
-    assert_eq!(world.lines()[1..], ["new"]);
+    assert_eq!(world.lines(), ["old", "new"]);
+}
+
+#[test]
+fn utf16_without_a_mark_waits_at_its_position_until_its_encoding_is_named() {
+    let mut world = World::new();
+    for (encoding, line, stored) in [("utf-16le", "old\n", 1), ("auto", "пароль=a\n", 1), ("utf-16le", "new\n", 3)]
+    {
+        world.kill();
+        world.settings.jobs[0].encoding = encoding.into();
+        world.append("a.log", Vec::from_iter(line.encode_utf16().flat_map(u16::to_le_bytes)));
+        for _ in 0..12 {
+            world.poll(30);
+            assert_eq!(world.status().problem.is_some_and(|it| it.contains("`encoding`")), encoding == "auto");
+        }
+        assert_eq!(world.lines(), ["old", "пароль=a", "new"][..stored]);
+    }
 }
 
 #[test]

@@ -122,6 +122,7 @@ fn reserved_space_is_read_when_it_is_filled() {
     let utf16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
     for (size, is_killed, is_utf16) in [(100, false, false), (3 << 20, false, true), (3 << 20, true, false)] {
         let (mut world, mut offset) = (World::new(), 0);
+        world.settings.jobs[0].encoding = if is_utf16 { "utf-16le" } else { "auto" }.into();
         let file = File::create(world.path("a.log")).unwrap();
         file.set_len(size).unwrap();
         let modified = file.metadata().unwrap().modified().unwrap();

@@ -56,7 +56,7 @@ const CASES: &[(Decoder, &[u8], &[&str])] = &[
     (SYSLOG, b"<6>Nov  9 23:13:20 su: b", &["{app=su, host=10.0.0.1, job=syslog} -432000000000000 facility=kern level=info severity=info | b"]),
     (SYSLOG, b"<6>2023-11-15T22:13:20Z ::1 b", &["{host=::1, job=syslog} 0 facility=kern level=info severity=info original_timestamp=2023-11-15T22:13:20Z | b"]),
     (SYSLOG, b"<6>52: %LINK-3: up", &["{host=10.0.0.1, job=syslog} 0 facility=kern level=info severity=info | 52: %LINK-3: up"]),
-    (SYSLOG, b"<192>\xff", &["{host=10.0.0.1, job=syslog} 0 | <192>\u{fffd}"]),
+    (SYSLOG, b"<192>\xff", &["{host=10.0.0.1, job=syslog} 0 | <192>\\xff"]),
     (SYSLOG, b"<6>1 - h - - - [a][b][c][d][e] m", &["{host=h, job=syslog} 0 | <6>1 - h - - - [a][b][c][d][e] m"]),
     (GELF, br#"{"version":"1.1","host":"h","short_message":"m","timestamp":1700000000.25,"level":4,"_user":9}"#,
         &["{host=h, job=gelf} 250000000 user=9 level=warn severity=warning | m"]),

@@ -342,7 +342,7 @@ fn unusual_protobuf_timestamps_and_labels_are_handled() {
 }
 
 #[test]
-fn invalid_utf8_in_a_line_is_latin1_or_replaced() {
+fn invalid_utf8_in_a_line_is_kept_as_an_escape() {
     let request = PushRequest {
         streams: vec![Stream {
             labels: "{a=\"b\"}".into(),
@@ -354,7 +354,7 @@ fn invalid_utf8_in_a_line_is_latin1_or_replaced() {
             hash: 0,
         }],
     };
-    for (invalid, expected) in [(0xe9, "café"), (0xc3, "caf\u{fffd}")] {
+    for (invalid, expected) in [(0xe9, r"caf\xe9"), (0xc3, r"caf\xc3")] {
         let raw = request.encode_to_vec().into_iter().map(|byte| if byte == b'@' { invalid } else { byte });
         let body = snap::raw::Encoder::new().compress_vec(&raw.collect::<Vec<u8>>()).unwrap();
         assert_eq!(rows(&decode_protobuf(&body, &plain_limits(), NOW).unwrap())[0].3, expected);

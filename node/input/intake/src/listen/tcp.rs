@@ -257,7 +257,7 @@ impl ConnectionError {
     fn loss(&self) -> Loss {
         match self {
             Self::Handshake(_) | Self::NoCertificate => Loss::Forbidden,
-            Self::OtherProtocol | Self::Frame(FrameError::TooLarge(_)) => Loss::Malformed,
+            Self::OtherProtocol | Self::Frame(FrameError::TooLarge(_) | FrameError::Unmarked) => Loss::Malformed,
             Self::Slow | Self::Abandoned | Self::Frame(FrameError::Incomplete) => Loss::Incomplete,
             Self::Stopped => Loss::Stopped,
         }

@@ -257,7 +257,8 @@ impl Pattern {
     /// Returns the places of the secrets, in the order of their starts. They can overlap.
     fn secrets(&self, text: &str) -> Vec<Range<usize>> {
         let mut secrets = self.plain_secrets(text);
-        if !self.decodes {
+        // Bytes that were not UTF-8 are escapes by now, which the sender has not written and a rule does not expect.
+        if !self.decodes && !has_escaped_bytes(text) {
             return secrets;
         }
         let mut layers = Layers::new(text.as_bytes());
@@ -341,6 +342,11 @@ impl Pattern {
                 (found.start() + 1..next).take(4).find(|at| ends_with_escape(&text.as_bytes()[..*at])).unwrap_or(next);
         }
     }
+}
+
+/// Returns whether a text has an escape from `\x80` to `\xff`.
+fn has_escaped_bytes(text: &str) -> bool {
+    text.match_indices('\\').any(|(at, _)| matches!(text.as_bytes()[at..], [_, b'x', b'8' | b'9' | b'a'..=b'f', ..]))
 }
 
 /// Returns the parts of ascending `places` that lie within `range`.
@@ -550,6 +556,12 @@ mod tests {
         check(&Pattern::new(r"^\d{4}$").unwrap(), &[r#"{"a":"«1234»","b":"12345"}"#]);
         let passwords = [r#"{"db":{"pass":"«X»"},"password":["«a»","«b»"],"has_password":true,"passwd":null}"#];
         check(&Pattern::of_preset(Preset::Password), &passwords);
+    }
+
+    #[test]
+    fn bytes_that_were_not_utf8_hide_no_secret() {
+        let lines = [r"pw=«gr\xfcn1» a", r"\xabpw=«a»", r"contrase\xf1a=«b» c"];
+        check(&Pattern::new(r"\b(?:pw|contraseña)=(?P<secret>\w+)").unwrap(), &lines);
     }
 
     #[test]

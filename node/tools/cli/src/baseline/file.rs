@@ -26,7 +26,7 @@ pub(super) struct Dialect {
     /// The format of the file [default: recognised from its beginning]
     #[arg(long, conflicts_with = "logql")]
     format: Option<Format>,
-    /// The encoding of the file, such as shift_jis [default: UTF-8, UTF-16 or Windows-1252]
+    /// The encoding of the file, such as latin1 or shift_jis. A byte order mark wins [default: UTF-8]
     #[arg(long, value_name = "NAME", conflicts_with = "logql", value_parser = parse_encoding)]
     encoding: Option<Named>,
     /// The line of a CSV file that names the columns, or several such as 1,2 whose names are joined [default: recognised]
@@ -76,16 +76,19 @@ pub(super) fn read(input: impl Read, dialect: &Dialect, wanted: Wanted<'_>) -> i
     text.by_ref().take(HEAD_BYTES).read_to_end(&mut head)?;
     let guess = if json::begins(&head) { Format::Jsonl } else { Format::Csv };
     let input = Cursor::new(&head).chain(&mut text);
-    let mut contents = match dialect.format.unwrap_or(guess) {
-        Format::Jsonl => json::read(input)?,
+    let contents = match dialect.format.unwrap_or(guess) {
+        Format::Jsonl => json::read(input),
         Format::Csv => {
             let last_line_end =
                 head.iter().rposition(|byte| *byte == b'\n').filter(|_| head.len() as u64 == HEAD_BYTES);
             let layout = layout::Layout::of(&head[..last_line_end.unwrap_or(head.len())], &dialect.header)?;
-            let table = table::Table::read(input, layout)?;
-            columns::convert(table, dialect, wanted)?
+            columns::convert(table::Table::read(input, layout)?, dialect, wanted)
         }
     };
+    let mut contents = contents.map_err(|error| match text.note() {
+        Some(note) => io::Error::other(format!("{error}; {note}")),
+        None => error,
+    })?;
     contents.notes.extend(text.note());
     Ok(contents)
 }

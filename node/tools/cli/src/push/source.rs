@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use flate2::read::MultiGzDecoder;
 use indicatif::ProgressBar;
-use logmesh_ingest::text::is_text;
+use logmesh_ingest::text::{is_text, lacks_mark};
 use thiserror::Error;
 
 use super::super::output::printable;
@@ -118,8 +118,8 @@ fn text_of(reader: impl Read + Send + 'static, has_encoding: bool) -> Result<Box
     if let Some((_, what)) = KNOWN.iter().find(|(magic, _)| begin.starts_with(magic)) {
         return Err(NoText::Is(what));
     }
-    if !has_encoding && !is_text(&begin) {
-        return Err(NoText::Is("not a text file; if it is, name its encoding with --encoding"));
+    if !has_encoding && (!is_text(&begin) || lacks_mark(&begin)) {
+        return Err(NoText::Is("not a text file in UTF-8; name its encoding, such as utf-16le, with --encoding"));
     }
     Ok(reader)
 }
@@ -150,7 +150,7 @@ fn peek(mut reader: impl Read + Send + 'static) -> Result<(Vec<u8>, Box<dyn Read
 fn is_undecided(begin: &[u8]) -> bool {
     let magics = KNOWN.iter().map(|(magic, _)| *magic).chain([GZIP, ZSTD]);
     let is_hole = begin.iter().all(|byte| *byte == 0);
-    let may_be_utf16 = begin.len() < 4 && begin.contains(&0);
+    let may_be_utf16 = begin.len() < 5 && begin.contains(&0);
     is_hole || may_be_utf16 || magics.into_iter().any(|magic| magic.len() > begin.len() && magic.starts_with(begin))
 }
 

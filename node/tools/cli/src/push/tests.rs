@@ -67,11 +67,13 @@ fn the_variants_of_a_file_are_sent_like_the_clean_file() {
         format!("\u{feff}{clean}\n\n").into_bytes(),
         format!("\0\0\0\0\0{clean}").into_bytes(),
         clean.replace('\n', "\r").into_bytes(),
-        clean.chars().map(|character| character as u8).collect(),
-        utf16(clean),
         utf16(&format!("\u{feff}{}", clean.replace('\n', "\r\n"))),
     ] {
         assert_eq!(sent(&variant).2, expected, "{}", variant.escape_ascii());
+    }
+    for (name, variant) in [("latin1", clean.chars().map(|it| it as u8).collect()), ("utf-16le", utf16(clean))] {
+        let flags = ["--time-zone", "UTC", "--multiline", "java", "--encoding", name];
+        assert_eq!(push(&flags, &variant[..], &["204 Ok"]).2, expected, "{name}");
     }
 }
 

@@ -48,11 +48,13 @@ fn separators_encodings_and_line_ends_do_not_matter() {
     }
     for mark in ["", "\u{feff}"] {
         let units = || mark.encode_utf16().chain(file.encode_utf16());
-        check(Vec::from_iter(units().flat_map(u16::to_le_bytes)), "", PLAIN, "");
-        check(Vec::from_iter(units().flat_map(u16::to_be_bytes)), "", PLAIN, "");
+        check(Vec::from_iter(units().flat_map(u16::to_le_bytes)), "--encoding utf-16le", PLAIN, "");
+        let flags = if mark.is_empty() { "--encoding utf-16be" } else { "" };
+        check(Vec::from_iter(units().flat_map(u16::to_be_bytes)), flags, PLAIN, "");
         check(format!("{mark}sep=;\n{}", file.replace(',', ";")), "", PLAIN, "");
     }
-    check(b"a;b\n1,5;\xfc\n2;y\n3;y", "", PLAIN, "Windows-1252");
+    refuse(b"a\0,\0b\0\n\0", "utf-16le, with --encoding");
+    check(b"a;b\n1,5;\xfc\n2;y\n3;y", "", &PLAIN.replace('ü', r"\\xfc"), "--encoding");
     check(b"a;b\n1,5;\x9f\n2;y\n3;y", "--encoding macintosh", PLAIN, "");
     let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     packed.write_all(file.as_bytes()).unwrap();

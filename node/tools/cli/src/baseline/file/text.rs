@@ -2,23 +2,18 @@
 
 use std::io::{self, Cursor, Read};
 
-use logmesh_ingest::text::{Encoding, is_text, message, parse_encoding};
+use logmesh_ingest::text::{Encoding, Splitter, UNMARKED, describe_misencoded, is_text, lacks_mark};
 
 /// The text of a file.
 pub(super) struct Text<'a> {
     input: Box<dyn Read + 'a>,
-    /// Without an encoding, each line is UTF-8 or Windows-1252.
-    decode: Option<Decode>,
-    /// The byte that ends a line. Old programs for the Mac write carriage returns.
-    line_end: Option<u8>,
-    /// The last bytes that were read, if they may be part of a character.
+    named: Option<&'static Encoding>,
+    splitter: Splitter,
+    /// The beginning of the next line.
     undecoded: Vec<u8>,
     decoded: Cursor<Vec<u8>>,
-    is_guessed: bool,
+    is_misencoded: bool,
 }
-
-/// Decodes the next bytes of a file. No bytes stand for its end.
-type Decode = Box<dyn FnMut(&[u8]) -> io::Result<String>>;
 
 impl<'a> Text<'a> {
     /// Fails if the file is not text.
@@ -30,43 +25,32 @@ impl<'a> Text<'a> {
             _ => (head, input),
         };
         let kind = OTHER_FORMATS.iter().find(|(start, _)| head.starts_with(start)).map(|(_, kind)| *kind);
-        if let Some(kind) = kind.or((!is_text(&head)).then_some("not text")) {
+        let is_binary = named.is_none() && !is_text(&head) && !lacks_mark(&head);
+        if let Some(kind) = kind.or(is_binary.then_some("not text")) {
             return Err(io::Error::other(format!("it is {kind}; convert it to CSV or JSON lines")));
         }
-        let unmarked = match head[..] {
-            [0, 1..=255, ..] => "utf-16be",
-            [1..=255, 0, ..] => "utf-16le",
-            _ => "auto",
-        };
-        let marked = Encoding::for_bom(&head).map(|(encoding, _)| encoding).filter(|it| !it.is_ascii_compatible());
-        let decode = marked.or(named).or(parse_encoding(unmarked).map_err(io::Error::other)?).map(decoder);
-        Ok(Self { input, decode, line_end: None, undecoded: Vec::new(), decoded: Cursor::default(), is_guessed: false })
+        let splitter = Splitter::new(named, PIECE_BYTES).without_exports();
+        Ok(Self { input, named, splitter, undecoded: Vec::new(), decoded: Cursor::default(), is_misencoded: false })
     }
 
-    /// Returns a warning if the encoding may be another one.
+    /// Returns a warning if the encoding is another one.
     pub(super) fn note(&self) -> Option<String> {
-        self.is_guessed
-            .then(|| "the file is not UTF-8, so Windows-1252 is assumed; --encoding names another".to_owned())
+        self.is_misencoded.then(|| format!("{}; name the right one with --encoding", describe_misencoded(self.named)))
     }
 
     /// Decodes the next bytes. Returns whether more may follow.
     fn advance(&mut self) -> io::Result<bool> {
-        let mut bytes = std::mem::take(&mut self.undecoded);
-        let has_more = self.input.by_ref().take(PIECE_BYTES).read_to_end(&mut bytes)? > 0;
-        let text = match &mut self.decode {
-            Some(decode) => decode(&bytes)?,
-            None => {
-                let last_ascii = bytes.iter().rposition(u8::is_ascii).filter(|_| has_more);
-                self.undecoded = bytes.split_off(last_ascii.map_or(bytes.len(), |at| at + 1));
-                String::from_utf8(bytes).unwrap_or_else(|error| {
-                    self.is_guessed = true;
-                    error.as_bytes().split_inclusive(|byte| *byte == b'\n').map(message).collect()
-                })
-            }
-        };
-        self.line_end = self.line_end.or_else(|| (*b"\n\r").into_iter().find(|end| text.contains(char::from(*end))));
-        // Files that were concatenated have a byte order mark each.
-        let text = text.replace('\r', if self.line_end == Some(b'\r') { "\n" } else { "" }).replace('\u{feff}', "");
+        let has_more = self.input.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut self.undecoded)? > 0;
+        let (mut text, mut taken) = (String::new(), 0);
+        for line in self.splitter.lines(&self.undecoded, !has_more) {
+            text.extend(line.text.split('\r').chain((!line.is_unfinished).then_some("\n")));
+            self.is_misencoded |= line.is_misencoded;
+            taken += line.length;
+        }
+        if self.splitter.is_unmarked() {
+            return Err(io::Error::other(format!("{UNMARKED} with --encoding")));
+        }
+        self.undecoded.drain(..taken);
         self.decoded = Cursor::new(text.into_bytes());
         Ok(has_more)
     }
@@ -86,21 +70,6 @@ fn peek<'a>(mut input: impl Read + 'a) -> io::Result<(Vec<u8>, Box<dyn Read + 'a
     Ok((head.clone(), Box::new(Cursor::new(head).chain(input))))
 }
 
-fn decoder(encoding: &'static Encoding) -> Decode {
-    let (mut decoder, mut has_ended) = (encoding.new_decoder(), false);
-    Box::new(move |bytes| {
-        if has_ended {
-            return Ok(String::new());
-        }
-        has_ended = bytes.is_empty();
-        let mut text = String::with_capacity(decoder.max_utf8_buffer_length(bytes.len()).expect("a piece is small"));
-        match decoder.decode_to_string(bytes, &mut text, has_ended) {
-            (_, _, false) => Ok(text),
-            (_, _, true) => Err(io::Error::other(format!("it is not valid {}; check --encoding", encoding.name()))),
-        }
-    })
-}
-
 /// The first bytes of other formats of training data.
 const OTHER_FORMATS: &[(&[u8], &str)] = &[
     (b"PAR1\x15", "Parquet"),
@@ -115,7 +84,7 @@ const OTHER_FORMATS: &[(&[u8], &str)] = &[
     (b"\xff\xfe\0\0", "in UTF-32"),
     (b"version https://git-lfs", "a pointer of Git LFS"),
 ];
-/// The length of the beginning from which the compression and the encoding are recognised.
+/// The length of the beginning from which the kind of file is recognised.
 const PEEK_BYTES: u64 = 1 << 10;
-/// Number of bytes that are decoded at once.
-const PIECE_BYTES: u64 = 256 << 10;
+/// Number of bytes that are read at once. A longer line is decoded in pieces.
+const PIECE_BYTES: usize = 4 << 20;
