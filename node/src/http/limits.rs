@@ -10,7 +10,7 @@ use logmesh_admin::changes::{Change, Subject};
 use logmesh_api::limits::{LimitValue, Limits, Override};
 use logmesh_runtime::limits::{Exceeded, Limit, Values, rows};
 use logmesh_runtime::recorder::RESERVED_TENANTS;
-use logmesh_settings::config::{check_tenant, parse_duration, show_duration};
+use logmesh_settings::config::check_tenant;
 
 use super::changes::{Asked, apply};
 use super::params::Params;
@@ -37,9 +37,9 @@ pub(super) async fn change(
 pub(super) fn read_setting(uri: &Uri) -> Result<Change, Refused> {
     let params = Params::read_known(uri, &["tenant", "name", "value"])?;
     let (subject, typed) = (subject(&params)?, params.required("value")?);
-    // All nodes read the text, and older releases know neither weeks nor years.
-    let in_days = parse_duration(typed).ok().filter(|_| typed.contains(['w', 'y'])).map(show_duration);
-    Ok(Change { subject, value: Some(in_days.unwrap_or_else(|| typed.to_owned())) })
+    // All members read the text, and those of the previous release know fewer spellings.
+    let shown = Limit::named(params.required("name")?).and_then(|limit| Ok(limit.show(limit.parse(typed)?)));
+    Ok(Change { subject, value: Some(shown.unwrap_or_else(|_| typed.to_owned())) })
 }
 
 /// Reads the parameters that unset a limit.

@@ -99,7 +99,11 @@ impl Params {
 
     /// Parses `name` as a duration such as 5m, or as seconds.
     pub(crate) fn duration(&self, name: &str) -> Result<Option<Duration>, Refused> {
-        let parse = |text: &str| parse_duration(text).map_err(|_| bad(name, text, "a duration such as 5m, or seconds"));
+        // Clients of Loki send Go's notation, and people the one of settings and commands.
+        let parse = |text: &str| {
+            let duration = parse_duration(text).or_else(|_| logmesh_settings::config::parse_duration(text));
+            duration.map_err(|_| bad(name, text, "a duration such as 5m, or seconds"))
+        };
         self.first(name).map(parse).transpose()
     }
 

@@ -39,6 +39,11 @@ fn a_new_mesh_equals_the_exported_one_despite_kills() {
         exported["alerts-shop-teams.yaml"].contains("search: 'timeout'") && !exported["rules.yaml"].contains("filter")
     );
     assert!(exported.values().all(|text| !text.contains("hunter2")));
+    let history = client.run("history");
+    assert!(
+        history.contains("36h") && history.contains("20000B") && exported["receivers.yaml"].contains("90m"),
+        "{history}"
+    );
     apply(&client, &files, "--check", 0, &["the mesh equals", "the owner first keeps 41 objects"]);
     assert!(!apply(&client, &files, "", 0, &["adopt"]).contains("change ") && listings(&client) == before);
     assert_eq!(team.json("/logmesh/v1/objects/owners").as_array().unwrap().len(), 4);
@@ -286,8 +291,10 @@ retention set debug --keep 72h --budget 1GB
 retention assign debug --selector {level=`debug`}
 retention assign debug --tenant logmesh:audit
 limits set query.range_max 30d
-alerts receiver add hook --webhook URL --header A:hunter2 --tenant a,b --match severity=page --repeat 60m
-alerts add Robots who:robot --above 5";
+limits set past_max 1.5d --tenant a
+limits set line_bytes_max 20KB --tenant a
+alerts receiver add hook --webhook URL --header A:hunter2 --tenant a,b --match severity=page --repeat 1.5h
+alerts add Robots who:robot --above 5 --for 0.5h --window 1.5m";
 const SAVED: [(&str, &str); 3] = [
     ("/logmesh/v1/view", "name=null: '%C3%A4'+#&parameters=words%3D$a"),
     ("/logmesh/v1/field", "name=code&selector={app=`a`}&expression=(?P<code>.)$"),

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use glob::Pattern;
-use jiff::SignedDuration;
 use jiff::tz::TimeZone;
 use logmesh_base::time::Timestamp;
 use logmesh_ingest::table::Header;
+use logmesh_ingest::text::units::parse_duration;
 use logmesh_ingest::text::{Encoding, UTF_8, parse_encoding};
 use logmesh_ingest::timestamps::{TimestampFormat, TimestampReader, zone_named};
 use regex::RegexSet;
@@ -70,7 +70,10 @@ impl Job {
             keeps_columns: !job.header.is_empty() || (job.stages.is_empty() && job.line_from.is_empty()),
             reports_traces: multiline.is_none() && job.multiline.is_empty(),
             multiline,
-            multiline_timeout: timeout(&job.multiline_timeout)?,
+            multiline_timeout: match job.multiline_timeout.as_str() {
+                "" => MULTILINE_TIMEOUT,
+                typed => parse_duration(typed).map_err(|why| format!("multiline_timeout {why}"))?,
+            },
             extract: Extract::new(job)?,
             drop: RegexSet::new(&job.drop).map_err(|error| error.to_string())?,
             stages: Stages::new(&job.stages, compile)?,
@@ -131,14 +134,6 @@ impl Settings {
             Some(_) | None => Ok(()),
         }
     }
-}
-
-fn timeout(typed: &str) -> Result<Duration, String> {
-    if typed.is_empty() {
-        return Ok(MULTILINE_TIMEOUT);
-    }
-    let duration = typed.parse::<SignedDuration>().ok().and_then(|duration| duration.try_into().ok());
-    duration.ok_or_else(|| format!("multiline_timeout {typed:?} is not a duration such as 500ms or 3s"))
 }
 
 /// Returns a message about the first name that a label cannot have.

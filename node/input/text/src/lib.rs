@@ -1,4 +1,4 @@
-//! Reads text as programs and editors write it: encodings, byte order marks, line ends, colours and JSON exports.
+//! Reads text as programs and editors write it: encodings, byte order marks, line ends, colours, JSON exports and units.
 //! Every file that people or other programs write passes through this crate, as `tests/tidy/reading.rs` checks.
 
 mod encoding;
@@ -7,6 +7,7 @@ mod objects;
 mod split;
 #[cfg(test)]
 mod tests;
+pub mod units;
 
 use std::borrow::Cow;
 

@@ -14,7 +14,7 @@ use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
 use logmesh_runtime::recorder::RESERVED_TENANTS;
-use logmesh_settings::config::{check_tenant, parse_duration, show_duration};
+use logmesh_settings::config::{check_tenant, parse_duration, plain_duration, show_duration};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -214,6 +214,7 @@ pub fn put(
     may_replace: bool,
     now: Timestamp,
 ) -> Result<Option<PolicyRow>, ReceiverError> {
+    let definition = NewReceiver { repeat: definition.repeat.as_deref().map(plain_duration), ..definition };
     let key = format!("{PREFIX}{}", definition.name);
     let added = match table.get(&key).map(|text| serde_json::from_str::<Stored>(text).ok()) {
         None if table.with_prefix(PREFIX).count() >= RECEIVERS_MAX => return Err(ReceiverError::Full),

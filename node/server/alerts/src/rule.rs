@@ -1,7 +1,7 @@
 //! Groups of rules that have passed all checks. [`file`](mod@file) reads them from YAML.
 
 mod absence;
-mod compile;
+pub(crate) mod compile;
 pub mod file;
 pub(crate) mod kept;
 mod labels;

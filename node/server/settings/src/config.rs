@@ -28,7 +28,6 @@ mod reference;
 mod reserve;
 mod settings;
 mod tls;
-mod unit;
 mod yaml;
 
 pub use alerts::AlertSettings;
@@ -40,6 +39,7 @@ pub use forward::{ForwardSettings, check_member_url};
 pub use kubernetes::KubernetesSettings;
 pub use layers::{ConfigError, Loaded, Typed, read_bytes};
 pub use logmesh_http::tls::TlsFiles;
+pub use logmesh_ingest::text::units::{parse_duration, parse_size, plain_duration, show_duration, show_size};
 pub use memory::MemoryShares;
 pub use mesh::{read_mesh_setting, show_mesh_setting};
 pub use nearest::nearest;
@@ -47,8 +47,6 @@ pub use oidc::OidcSettings;
 pub use reference::reference;
 pub use reserve::Reserve;
 pub use settings::{Flag, flags};
-pub use unit::show_size;
-pub use unit::{parse_duration, parse_size, show_duration};
 
 /// All settings of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]

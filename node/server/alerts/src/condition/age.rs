@@ -7,7 +7,7 @@ use logmesh_api::wording::human_duration;
 use logmesh_logql::{LogExpr, is_absent, label_of, parse_timestamp};
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::QueryError;
-use logmesh_settings::config::{parse_duration, show_duration};
+use logmesh_settings::config::show_duration;
 
 use super::counts::{Counted, Reader, Times, observed, pairs};
 use super::options::{MAX_AGE, Options, SAVED, TRAINED};
@@ -42,7 +42,7 @@ struct Source {
 impl Age {
     pub(super) fn new(counted: Counted, options: &mut Options<'_>) -> Result<Self, String> {
         let age_max = options.text(MAX_AGE).ok_or_else(|| format!("the condition age needs {MAX_AGE}, such as 30d"))?;
-        let age_max = parse_duration(age_max).map_err(|error| format!("{MAX_AGE}: {error}"))?;
+        let age_max = crate::rule::compile::written_duration(age_max).map_err(|error| format!("{MAX_AGE}: {error}"))?;
         let origin = match (options.text(TRAINED), options.text(SAVED)) {
             (Some(field), None) => Origin::Field(label_of(field)),
             (None, Some(name)) => Origin::Baseline(name.to_owned()),

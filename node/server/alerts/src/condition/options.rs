@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use logmesh_settings::config::{parse_duration, show_duration};
+use logmesh_settings::config::show_duration;
 
 use crate::alert::Pairs;
+use crate::rule::compile::written_duration;
 
 /// The annotations of a rule. Notes which ones a condition has asked for, so that a misspelt one is an error.
 pub(super) struct Options<'a> {
@@ -38,7 +39,7 @@ impl<'a> Options<'a> {
     /// Returns the value of an option that is a duration.
     pub(super) fn duration(&mut self, option: &'static str) -> Result<Option<Duration>, String> {
         let duration =
-            self.text(option).map(parse_duration).transpose().map_err(|error| format!("{option}: {error}"))?;
+            self.text(option).map(written_duration).transpose().map_err(|error| format!("{option}: {error}"))?;
         if duration > Some(DURATION_MAX) {
             return Err(format!("{option} must be at most {}", show_duration(DURATION_MAX)));
         }

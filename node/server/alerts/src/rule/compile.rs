@@ -6,7 +6,7 @@ use std::time::Duration;
 use logmesh_api::alerts::groups::{GroupSpec, RuleSpec};
 use logmesh_logql::{self as logql, Expr, ParseError, QueryParams, RegexAllowance};
 use logmesh_protocol::time::Timestamp;
-use logmesh_settings::config::parse_duration;
+use logmesh_settings::config::{parse_duration, plain_duration};
 use logmesh_settings::yaml::offset_of;
 use logmesh_template::{AlertTemplate, Interrupt, Interrupted};
 
@@ -210,6 +210,14 @@ fn duration(field: &str, text: Option<&str>) -> Checked<Option<Duration>> {
     let parsed = if text == "0" { Some(Duration::ZERO) } else { parse_duration(text).ok().filter(|_| is_in_order) };
     let why = || format!("{text:?} is not a duration; write it like 30s, 5m, 1h30m or 2d");
     parsed.map(Some).ok_or_else(|| flaw(&[field], why()))
+}
+
+/// Parses a duration in the source or an annotation of a rule. Every member reads the text as it was written.
+pub(crate) fn written_duration(text: &str) -> Result<Duration, String> {
+    match plain_duration(text) {
+        plain if plain == text => parse_duration(text),
+        plain => Err(format!("a rule has only the durations of Prometheus; write {text:?} as {plain}")),
+    }
 }
 
 pub(super) fn flaw(path: &[&str], message: impl Into<String>) -> Flaw {

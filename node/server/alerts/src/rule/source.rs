@@ -9,10 +9,10 @@ use std::time::Duration;
 use logmesh_analysis::words::{Words, all_streams, field_label, is_meant_as_logql, with_parsers};
 use logmesh_api::alerts::groups::{GroupSpec, RuleSpec, Source};
 use logmesh_logql::{Expr, LabelFilter, LogExpr, RegexAllowance, Stage, label_of, parse_request};
-use logmesh_settings::config::{parse_duration, show_duration};
+use logmesh_settings::config::show_duration;
 
 pub use self::translate::Translator;
-use super::compile::{Checked, flaw, in_query};
+use super::compile::{Checked, flaw, in_query, written_duration};
 
 /// When an alert fires.
 #[derive(Clone, Copy, PartialEq)]
@@ -130,7 +130,12 @@ fn test_of(source: &Source) -> Checked<Test<'_>> {
 fn window_of(source: &Source) -> Checked<String> {
     let is_long = matches!(source.condition.as_deref(), Some("new_pattern" | "difference"));
     let usual = Duration::from_mins(if is_long { 10 } else { 5 });
-    source.window.as_deref().map_or(Ok(usual), parse_duration).map(show_duration).map_err(|why| flaw(&["window"], why))
+    source
+        .window
+        .as_deref()
+        .map_or(Ok(usual), written_duration)
+        .map(show_duration)
+        .map_err(|why| flaw(&["window"], why))
 }
 
 fn check_metric(source: &Source) -> Checked<()> {

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use super::settings::Shown;
-use super::unit::{parse_duration, parse_size, show_duration, show_size};
 use super::{AuthMode, LogFormat};
+use super::{parse_duration, parse_size, show_duration, show_size};
 
 pub(super) mod address {
     use std::net::SocketAddr;

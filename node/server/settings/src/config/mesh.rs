@@ -7,7 +7,7 @@ use logmesh_protocol::mesh_settings::{MeshSetting, MeshSettings};
 
 use super::check::check;
 use super::settings::find;
-use super::unit::show_duration;
+use super::show_duration;
 use super::{Config, MeshWide};
 
 impl MeshWide {

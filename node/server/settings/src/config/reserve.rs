@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use super::settings::Shown;
-use super::unit::{parse_size, show_size};
+use super::{parse_size, show_size};
 
 /// The free space that a node leaves on its disk: the larger of `bytes` and `percent` of the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

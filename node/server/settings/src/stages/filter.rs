@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use jiff::SignedDuration;
 use logmesh_collect::{DropStage, known_value};
+use logmesh_ingest::text::units::parse_duration;
 use logmesh_logql::{Expr, LineOp, LinePattern, Stage, StreamMatcher, parse, parse_selector};
 use regex::Regex;
 
@@ -65,11 +65,8 @@ impl Dropping {
         if source.is_none() && expression.is_none() && older_than.is_none() && longer_than.is_none() {
             return Err("without a condition, it would drop all records".to_owned());
         }
-        let duration = |typed: &str| {
-            let parsed = typed.parse::<SignedDuration>().ok().and_then(|age| Duration::try_from(age).ok());
-            parsed.ok_or_else(|| format!("older_than {typed:?} is not a duration such as 24h"))
-        };
-        let older_than = older_than.as_deref().map(duration).transpose()?;
+        let older_than =
+            older_than.as_deref().map(parse_duration).transpose().map_err(|why| format!("older_than {why}"))?;
         Ok(Self { regex: expression.as_deref().map(regex).transpose()?, older_than, settings })
     }
 

@@ -9,7 +9,7 @@ use clap::{ArgGroup, Args};
 use logmesh_alerts::rule::{Group, source};
 use logmesh_api::alerts::groups::{GROUPS_PATH, GroupSpec, RuleSpec, Source, to_yaml};
 use logmesh_logql::parse_selector;
-use logmesh_settings::config::{parse_duration, show_duration};
+use logmesh_settings::config::{parse_duration, plain_duration, show_duration};
 
 use super::super::output::{printable, stdout, warn};
 use super::super::query::ANSWER_TIMEOUT;
@@ -172,10 +172,10 @@ impl Add {
             [(self.silent.is_some(), "silent"), (self.new_pattern, "new_pattern"), (self.difference, "difference")];
         let Options { forget_after, baseline, offset, ignore } = &self.options;
         let condition = kinds.into_iter().find(|(is_set, _)| *is_set).map(|(_, name)| name.to_owned());
-        let annotations =
-            [("forget_after", forget_after), ("baseline", baseline), ("offset", offset), ("ignore", ignore)];
-        let annotations =
-            annotations.into_iter().filter_map(|(name, value)| Some((format!("logmesh_{name}"), value.clone()?)));
+        let durations = [("forget_after", forget_after), ("baseline", baseline), ("offset", offset)];
+        let durations = durations.map(|(name, text)| (name, text.as_deref().map(plain_duration)));
+        let annotations = durations.into_iter().chain([("ignore", ignore.clone())]);
+        let annotations = annotations.filter_map(|(name, value)| Some((format!("logmesh_{name}"), value?)));
         let rule = RuleSpec {
             alert: Some(self.name.clone()),
             source: Source {
@@ -188,7 +188,7 @@ impl Add {
                 by: self.silent.clone().or(self.by.clone()).filter(|list| !list.is_empty()),
                 ..Source::default()
             },
-            hold: self.hold.clone(),
+            hold: self.hold.as_deref().map(plain_duration),
             labels: self.labels()?,
             annotations: annotations.collect(),
             ..RuleSpec::default()
@@ -199,7 +199,7 @@ impl Add {
         Ok(GroupSpec {
             name: self.name.clone(),
             team: self.team.clone(),
-            interval: self.interval.clone().or(short_window.map(show_duration)),
+            interval: self.interval.as_deref().map(plain_duration).or(short_window.map(show_duration)),
             rules: vec![rule],
             ..GroupSpec::default()
         })

@@ -12,7 +12,9 @@ use logmesh_ingest::text::read_all;
 use logmesh_logql::{parse_selector, parse_stored_selector};
 use logmesh_runtime::limits::Limit;
 use logmesh_runtime::recorder::RESERVED_TENANTS;
-use logmesh_settings::config::{check_tenant, nearest, parse_duration, parse_size, show_duration, show_size};
+use logmesh_settings::config::{
+    check_tenant, nearest, parse_duration, parse_size, plain_duration, show_duration, show_size,
+};
 use logmesh_settings::yaml::{Mistake, Node, Value};
 use serde_json::{Value as Json, json};
 
@@ -181,6 +183,7 @@ fn value(key: &Key, name: &str, text: &str) -> Result<Json, String> {
     Ok(match name {
         "budget" | "archive" if text == "none" => Json::Null,
         "keep" | "archive" => show_duration(parse_duration(text)?).into(),
+        "repeat" => plain_duration(text).into(),
         "budget" => show_size(parse_size(text)?).into(),
         "value" => Limit::named(&key.name).and_then(|limit| Ok(limit.show(limit.parse(text)?)))?.into(),
         "one_in" => text.parse::<u32>().map_err(|_| "expected a whole number")?.into(),

@@ -1,7 +1,7 @@
 //! Tests the precedence and the sources of settings, and every reason to refuse them.
 
 use super::*;
-use crate::config::unit::parse_duration;
+use crate::config::parse_duration;
 
 fn typed(file: Option<&Path>, environment: &[(&str, &str)], flags: &[(&'static str, &str)]) -> Typed {
     Typed {
