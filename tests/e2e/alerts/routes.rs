@@ -1,7 +1,6 @@
 //! The ruler's routes as Grafana and lokitool call them, its commands, and the rights that they need.
 
 use serde_json::{Value, json};
-use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
 
@@ -28,7 +27,7 @@ fn grafana_and_lokitool_get_the_answers_of_loki() {
             eventually(SHORT_TIMEOUT, "the group", || other.get(&group).ok().filter(|reply| reply.status == 200));
         assert_eq!((reply.header("content-type"), yaml(&reply.text())), (Some("application/yaml"), yaml(GROUP)));
         for path in [prefix, &namespace] {
-            assert_eq!(yaml(&other.get(path).unwrap().text())["a/b 100%+%41"], Yaml::Array(vec![yaml(GROUP)]));
+            assert_eq!(yaml(&other.get(path).unwrap().text())["a/b 100%+%41"], Value::Array(vec![yaml(GROUP)]));
         }
         assert_eq!(send(&other, "GET", prefix, "shop", "").text(), "{}\n");
         assert_states(&[client.clone(), other.clone()]);
@@ -260,8 +259,8 @@ fn send(client: &Client, method: &str, path: &str, tenant: &str, body: &str) -> 
     Reply::read(response.expect("an answer")).expect("a body")
 }
 
-fn yaml(text: &str) -> Yaml {
-    YamlLoader::load_from_str(text).expect("valid YAML").remove(0)
+fn yaml(text: &str) -> Value {
+    serde_saphyr::from_str(text).expect("valid YAML")
 }
 
 const GROUP: &str = r#"name: x/y é?

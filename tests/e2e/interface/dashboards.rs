@@ -27,8 +27,8 @@ fn a_file_reaches_all_nodes_and_its_export_changes_nothing() {
     );
     assert_eq!(saved["dashboard"]["panels"][1]["title"], "404");
     let yaml = other.try_run("dashboard export Shop").unwrap();
-    for field in ["by: [url_path]", "merge: [url_path]", "of: http_took", "label: host_name", "[x_request_id]"] {
-        assert!(yaml.contains(field), "{yaml}");
+    for field in ["by: - url_path", "merge: - url_path", "of: http_took", "label: host_name", "- x_request_id"] {
+        assert!(Vec::from_iter(yaml.split_whitespace()).join(" ").contains(field), "{yaml}");
     }
     let json = other.try_run("dashboard show Shop --json").unwrap();
     let utf16 = Vec::from_iter("\u{feff}".encode_utf16().chain(yaml.encode_utf16()).flat_map(u16::to_le_bytes));

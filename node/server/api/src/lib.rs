@@ -36,3 +36,4 @@ pub mod transfer;
 pub mod views;
 pub mod wording;
 pub mod words;
+pub mod yaml;

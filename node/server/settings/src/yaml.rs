@@ -1,19 +1,18 @@
 //! Loads YAML into a tree that knows the position of each value. Scalars stay text, so `007` is not a number.
-//! All YAML is read here, because this reader limits its nesting and what its aliases stand for.
+//! All YAML is read here, because this reader limits its nesting and what its aliases stand for. It takes the events of
+//! serde-saphyr's parser: through serde, `1.50` would become `1.5`, and anchors would be hidden.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
-use std::sync::LazyLock;
+use std::ops::Index;
+use std::sync::{Arc, LazyLock};
 
 use logmesh_ingest::text::{self, NotText};
 use logmesh_template::{Interrupt, Interrupted};
-use regex::Regex;
+use serde_saphyr::granit_parser::{ErrorKind, Event, Marker, Parser, ScalarStyle, ScanError, StrInput, options};
 use thiserror::Error;
-use yaml_rust2::parser::{Event, Parser};
-use yaml_rust2::scanner::{Marker, TScalarStyle};
 
 /// A value. An alias is the value of its anchor, and has that position.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Node {
     line: usize,
     column: usize,
@@ -24,13 +23,14 @@ pub struct Node {
     weight: usize,
     height: usize,
     /// The content.
-    pub value: Rc<Value>,
+    pub value: Arc<Value>,
 }
 
 /// The content of a [`Node`].
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub enum Value {
     /// Nothing, `~` or `null`.
+    #[default]
     Null,
     /// Any other scalar.
     Text(String),
@@ -70,9 +70,6 @@ pub struct Reader {
 pub fn decode(bytes: &[u8]) -> Result<String, Mistake> {
     let message = "this is not text in UTF-8; save the file with that encoding".to_owned();
     let text = text::decode(bytes).map_err(|NotText { line, column }| Mistake { line, column, message })?;
-    // JSON can write a character as two escapes, which YAML does not know.
-    let json = text.contains("\\ud").then(|| serde_json::from_str::<serde_json::Value>(&text).ok()).flatten();
-    let text = json.map_or(text, |json| json.to_string());
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
@@ -87,30 +84,29 @@ impl Reader {
         Self { is_strict: false, ..self }
     }
 
-    /// Returns the documents that are not empty. Changes the white space of `text` where only Go's parser accepts it.
+    /// Returns the documents that are not empty. Adds a space to `text` where a comment directly follows a
+    /// quote, because Prometheus and Loki accept that.
     pub fn load(&mut self, text: &mut String) -> Result<Vec<Node>, Mistake> {
         // The parser can hold all tokens between two brackets before it returns the first.
         if text.bytes().filter(|byte| *byte == b',').count() > self.values_max() {
             return Err(Mistake { line: 1, column: 1, message: self.too_many_values() });
         }
-        let (mut open_quote, mut repairs) = (None, 0);
         loop {
-            let mut loader = Loader { parser: Parser::new_from_str(text), anchors: BTreeMap::new(), reader: *self };
+            let options = options! { block_nesting_limit: DEPTH_MAX, flow_nesting_limit: DEPTH_MAX };
+            let parser = Parser::new_from_str_with_options(text, options);
+            let mut loader = Loader { text, parser, anchors: BTreeMap::new(), reader: *self };
             let (documents, after) = (loader.documents(), loader.reader);
-            let Err(error) = documents else {
-                *self = after;
-                return documents;
-            };
             drop(loader);
-            repairs += 1;
-            let is_repaired = repairs <= REPAIRS_MAX && repair(text, &error).is_some();
-            self.repeated_bytes += text.len();
-            if !is_repaired || self.repeated_bytes > REPEATED_FACTOR * self.bytes_max {
-                *self = Self { repeated_bytes: self.repeated_bytes, ..after };
-                // A forgotten quote is the more likely cause of a later error.
-                return Err(open_quote.filter(|_| !is_repaired).unwrap_or(error));
+            match documents {
+                Err(error) if error.message == UNSPACED && self.repeated_bytes < REPEATED_FACTOR * self.bytes_max => {
+                    self.repeated_bytes += text.len();
+                    text.insert(offset_of(text, error.line, error.column), ' ');
+                }
+                documents => {
+                    *self = after;
+                    return documents;
+                }
             }
-            open_quote = Some(error).filter(|error| error.message.ends_with(IN_QUOTES));
         }
     }
 
@@ -128,25 +124,6 @@ impl Reader {
     }
 }
 
-/// Repairs a tab after a colon, a comment directly after a quote, and quoted lines that are not indented enough.
-/// Prometheus and Loki accept these, so existing files have them.
-fn repair(text: &mut String, Mistake { line, column, message }: &Mistake) -> Option<()> {
-    let (start, at) = (offset_of(text, *line, 1), offset_of(text, *line, *column));
-    if message.ends_with("must be followed by a valid YAML whitespace") {
-        let tab = start + text[start..at].rfind(":\t")? + 1;
-        text.replace_range(tab..=tab, " ");
-    } else if message.ends_with("comments must be separated from other tokens by whitespace") {
-        text.insert(at, ' ');
-    } else if message.ends_with(IN_QUOTES) {
-        let end = at + QUOTED.find(&text[at..])?.end();
-        let indented = text[at..end].replace('\n', &format!("\n{}", " ".repeat(REPAIRED_INDENT)));
-        text.replace_range(at..end, &indented);
-    } else {
-        return None;
-    }
-    Some(())
-}
-
 /// Returns the byte of a text at a line and a column, which count from 1.
 pub fn offset_of(text: &str, line: usize, column: usize) -> usize {
     let start: usize = text.split_inclusive('\n').take(line.saturating_sub(1)).map(str::len).sum();
@@ -159,44 +136,44 @@ pub fn explain(source: &str, error: &mut Mistake) {
 }
 
 struct Loader<'t> {
-    parser: Parser<std::str::Chars<'t>>,
+    text: &'t str,
+    parser: Parser<'t, StrInput<'t>>,
     anchors: BTreeMap<usize, Node>,
     reader: Reader,
 }
 
-impl Loader<'_> {
+impl<'t> Loader<'t> {
     fn documents(&mut self) -> Result<Vec<Node>, Mistake> {
         let mut documents = Vec::new();
         loop {
             match self.next()? {
-                (Event::StreamEnd, _) => return Ok(documents),
-                (Event::StreamStart | Event::DocumentStart | Event::DocumentEnd, _) => {}
-                (event, mark) => documents.extend(Some(self.node(event, mark, 0)?).filter(|node| !node.is_null())),
+                (Event::StreamEnd { .. }, _) => return Ok(documents),
+                (Event::StreamStart { .. } | Event::DocumentStart { .. } | Event::DocumentEnd { .. }, _) => {}
+                (event, mark) => documents.extend(Some(self.node(event, mark)?).filter(|node| !node.is_null())),
             }
         }
     }
 
-    fn next(&mut self) -> Result<(Event, Marker), Mistake> {
-        self.parser.next_token().map_err(|error| error_at(error.marker(), format!("invalid YAML: {}", error.info())))
+    fn next(&mut self) -> Result<(Event<'t>, Marker), Mistake> {
+        let next = self.parser.next_event().expect("no event is taken after the end or an error");
+        next.map(|(event, span)| (event, span.start)).map_err(|error| describe(self.text, &error))
     }
 
-    fn node(&mut self, event: Event, mark: Marker, depth: usize) -> Result<Node, Mistake> {
-        let too_deep = || error_at(&mark, format!("values are nested deeper than {DEPTH_MAX} levels"));
-        let is_quoted = matches!(event, Event::Scalar(_, TScalarStyle::SingleQuoted | TScalarStyle::DoubleQuoted, ..));
+    fn node(&mut self, event: Event<'_>, mark: Marker) -> Result<Node, Mistake> {
+        let is_quoted =
+            matches!(event.scalar(), Some((_, ScalarStyle::SingleQuoted { .. } | ScalarStyle::DoubleQuoted { .. })));
+        let anchor = event.anchor_id();
         self.reader.values += 1;
-        let (value, anchor) = match event {
+        let value = match event {
             _ if Interrupt::is_raised_here() => return Err(error_at(&mark, Interrupted.to_string())),
             _ if self.reader.values > self.reader.values_max() => {
                 return Err(error_at(&mark, self.reader.too_many_values()));
             }
-            _ if depth > DEPTH_MAX => return Err(too_deep()),
-            Event::Alias(anchor) => return self.alias(anchor, &mark),
-            Event::Scalar(text, TScalarStyle::Plain, anchor, _) if NULLS.contains(&&*text) => (Value::Null, anchor),
-            Event::Scalar(text, _, anchor, _) => (Value::Text(text), anchor),
-            Event::SequenceStart(anchor, _) => (Value::List(self.children(depth)?), anchor),
-            Event::MappingStart(anchor, _) => {
-                (Value::Map(entries(&self.children(depth)?, self.reader.is_strict)?), anchor)
-            }
+            Event::Alias { anchor_id, .. } => return self.alias(anchor_id, &mark),
+            Event::Scalar { value, style, .. } if style.is_plain() && NULLS.contains(&&*value) => Value::Null,
+            Event::Scalar { value, .. } => Value::Text(value.into_owned()),
+            Event::SequenceStart { .. } => Value::List(self.children()?),
+            Event::MappingStart { .. } => Value::Map(entries(&self.children()?, self.reader.is_strict)?),
             _ => return Err(error_at(&mark, "invalid YAML: expected a value")),
         };
         let parts: Vec<&Node> = match &value {
@@ -204,27 +181,22 @@ impl Loader<'_> {
             Value::List(items) => items.iter().collect(),
             Value::Map(entries) => entries.iter().flat_map(|(key, value)| [key, value]).collect(),
         };
-        // The parser marks a map at its first colon.
-        let first_key = parts.first().filter(|_| matches!(value, Value::Map(_))).map(|key| (key.line, key.column));
-        let own = (mark.line(), mark.col() + 1);
-        let (line, column) = first_key.filter(|(line, _)| *line == own.0).map_or(own, |key| key.min(own));
+        let (line, column) = (mark.line(), mark.col() + 1);
         let own_bytes = NODE_BYTES + if let Value::Text(text) = &value { text.len() } else { 0 };
         let weight = own_bytes + parts.iter().map(|part| part.weight).sum::<usize>();
         let height = parts.iter().map(|part| part.height + 1).max().unwrap_or(0);
-        let has_anchor = anchor > 0 || parts.iter().any(|part| part.has_anchor);
-        let node = Node { line, column, is_quoted, has_anchor, weight, height, value: Rc::new(value) };
-        if anchor > 0 {
-            self.anchors.insert(anchor, node.clone());
-        }
-        if height > DEPTH_MAX { Err(too_deep()) } else { Ok(node) }
+        let has_anchor = anchor.is_some() || parts.iter().any(|part| part.has_anchor);
+        let node = Node { line, column, is_quoted, has_anchor, weight, height, value: Arc::new(value) };
+        self.anchors.extend(anchor.map(|anchor| (anchor, node.clone())));
+        if height > DEPTH_MAX { Err(error_at(&mark, too_deep())) } else { Ok(node) }
     }
 
-    fn children(&mut self, depth: usize) -> Result<Vec<Node>, Mistake> {
+    fn children(&mut self) -> Result<Vec<Node>, Mistake> {
         let mut children = Vec::new();
         loop {
             match self.next()? {
-                (Event::SequenceEnd | Event::MappingEnd, _) => return Ok(children),
-                (event, mark) => children.push(self.node(event, mark, depth + 1)?),
+                (Event::SequenceEnd { .. } | Event::MappingEnd { .. }, _) => return Ok(children),
+                (event, mark) => children.push(self.node(event, mark)?),
             }
         }
     }
@@ -246,8 +218,8 @@ fn entries(children: &[Node], is_strict: bool) -> Result<Vec<(Node, Node)>, Mist
         let why = "a key must be text; put quotes around a value that begins with {";
         match (key.text(), &*value.value) {
             (None, _) if is_strict => return Err(key.error(why)),
-            (Some("<<"), Value::List(maps)) => merged.extend(maps),
-            (Some("<<"), _) => merged.push(value),
+            (Some("<<"), Value::List(maps)) if !key.is_quoted => merged.extend(maps),
+            (Some("<<"), _) if !key.is_quoted => merged.push(value),
             (Some(name), _) if !keys.insert(name) => return Err(key.error(format!("{name:?} appears twice"))),
             _ => entries.push((key.clone(), value.clone())),
         }
@@ -311,18 +283,44 @@ impl Node {
     }
 }
 
+impl Index<&str> for Node {
+    type Output = Self;
+
+    /// Returns the value of an entry of a map, or null.
+    fn index(&self, name: &str) -> &Self {
+        self.field(name).unwrap_or(&NULL)
+    }
+}
+
+fn describe(text: &str, error: &ScanError) -> Mistake {
+    let mut mistake = error_at(error.marker(), format!("invalid YAML: {}", error.info()));
+    let quote = match error.kind() {
+        ErrorKind::RecursionLimitExceeded => return Mistake { message: too_deep(), ..mistake },
+        ErrorKind::CommentNotSeparated => return Mistake { message: UNSPACED.to_owned(), ..mistake },
+        ErrorKind::InvalidTrailingSingleQuotedScalar => '\'',
+        ErrorKind::InvalidTrailingDoubleQuotedScalar => '"',
+        _ => return mistake,
+    };
+    // If a closing quote was forgotten, the next opening one has ended the text, perhaps many lines later.
+    let before = text[..offset_of(text, mistake.line, mistake.column)].rsplitn(3, quote).last().unwrap_or_default();
+    if let Some((line, start)) = (1..).zip(before.split('\n')).last().filter(|(line, _)| *line < mistake.line) {
+        mistake.message += &format!(" in line {}; this quote may not be closed", mistake.line);
+        (mistake.line, mistake.column) = (line, start.chars().count() + 1);
+    }
+    mistake
+}
+
+fn too_deep() -> String {
+    format!("values are nested deeper than {DEPTH_MAX} levels")
+}
+
 fn error_at(mark: &Marker, message: impl Into<String>) -> Mistake {
     Mistake { line: mark.line(), column: mark.col() + 1, message: message.into() }
 }
 
-/// Matches a quoted text at the start.
-static QUOTED: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r#"(?s)^(?:'(?:[^']|'')*'|"(?:[^"\\]|\\.)*")"#).expect("the expression is valid"));
-const IN_QUOTES: &str = "invalid indentation in quoted scalar";
-/// Maximum repairs of a file. Each one reads it again.
-const REPAIRS_MAX: usize = 100;
-/// The spaces that one repair adds to each quoted line.
-const REPAIRED_INDENT: usize = 8;
+/// The value of a missing entry.
+pub static NULL: LazyLock<Node> = LazyLock::new(Node::default);
+const UNSPACED: &str = "invalid YAML: a comment needs a space before it";
 const NULLS: [&str; 5] = ["", "~", "null", "Null", "NULL"];
 /// Maximum nesting of values. A rule file needs six levels, and each `match` of Promtail three.
 const DEPTH_MAX: usize = 64;

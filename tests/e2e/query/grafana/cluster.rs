@@ -6,7 +6,6 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 
 use serde_json::Value;
-use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::harness::{Certificate, Client, Mesh, NodePlan, Reply, Tail, run_logmesh};
 
@@ -57,7 +56,7 @@ pub(super) fn start() -> (Mesh, Grafana) {
 /// Applies the arguments of the manifest. Paths, ports and names are those of the test.
 fn as_in_manifest(mut plan: NodePlan, certificate: &Certificate) -> NodePlan {
     let manifest = yaml("kubernetes/daemonset.yaml");
-    let arguments = manifest["spec"]["template"]["spec"]["containers"][0]["args"].as_vec().unwrap();
+    let arguments = manifest["spec"]["template"]["spec"]["containers"][0]["args"].as_array().unwrap();
     for argument in arguments.iter().map(|argument| argument.as_str().unwrap()) {
         match argument.split_once('=').unwrap_or((argument, "")) {
             ("run" | "--name" | "--mesh" | "--seed" | "--secret-file", _) => {}
@@ -93,8 +92,8 @@ fn read(file: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(file)).unwrap()
 }
 
-fn yaml(file: &str) -> Yaml {
-    YamlLoader::load_from_str(&read(file)).unwrap().remove(0)
+fn yaml(file: &str) -> Value {
+    serde_saphyr::iter_from_str(&read(file)).next().unwrap().unwrap()
 }
 
 impl Grafana {

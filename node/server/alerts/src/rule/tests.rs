@@ -67,6 +67,25 @@ fn a_file_is_read_as_it_is_written_in_any_encoding() {
 }
 
 #[test]
+fn a_written_group_is_read_back_equal() {
+    let long = "long ".repeat(300);
+    let texts = "007|1.50|no|null|~|<<|a: b #c|- a|'\"\\|{a}|*a|%a| a |a\n|\n a\n\n|\t\r\0\x1b\x7f|\u{85}|\u{a0}|\u{2028}|\u{feff}|\u{ffff}|🔥";
+    for text in texts.split('|').chain([&*long]) {
+        let rule =
+            serde_json::json!({"alert": "A", "expr": "vector(1)", "annotations": {"y": text, "null": "", "on": text}});
+        let group: GroupSpec = serde_json::from_value(serde_json::json!({"name": "1e3", "rules": [rule]})).unwrap();
+        assert_eq!(Group::parse(group.to_yaml().as_bytes()).map(|it| it.spec), Ok(group.clone()), "{text:?}");
+        let listed = logmesh_api::alerts::groups::to_yaml(&[("<<", vec![&group])].into());
+        assert_eq!(read_rule_file(listed.as_bytes()).unwrap()[0].group, group, "{text:?}");
+        for yaml in [logmesh_api::yaml::write(&[text], false), format!("[{}]", logmesh_api::yaml::scalar(text))] {
+            use logmesh_settings::yaml::{Reader, Value, decode};
+            let read = Reader::new(1 << 20).load(&mut decode(yaml.as_bytes()).unwrap()).unwrap();
+            assert!(matches!(&*read[0].value, Value::List(items) if items[0].text() == Some(text)), "{yaml:?}");
+        }
+    }
+}
+
+#[test]
 fn each_mistake_has_its_position() {
     for (right, wrong, expected) in [
         ("> 0.5", "> 0.5 oops", r#"line 17, column 19: rule "Errors": expr: "#),

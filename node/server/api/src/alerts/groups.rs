@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::yaml;
+
 /// A group as it was written. Unset fields are left out, because Grafana refuses fields that it does not know.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
@@ -123,14 +125,12 @@ impl GroupSpec {
 
     /// Returns the group as YAML. All texts are quoted, so that no reader takes one for a number.
     pub fn to_yaml(&self) -> String {
-        let mut lines = Vec::new();
-        add_texts(&mut lines, [("name", Some(&self.name)), ("interval", self.interval.as_ref())]);
-        add_texts(&mut lines, [("team", self.team.as_ref()), ("selector", self.selector.as_ref())]);
-        add_texts(&mut lines, [("query_offset", self.query_offset.as_ref())]);
-        lines.extend(self.limit.map(|limit| format!("limit: {limit}")));
-        add_map(&mut lines, "labels", &self.labels);
-        lines.push(if self.rules.is_empty() { "rules: []" } else { "rules:" }.to_owned());
-        lines.join("\n") + "\n" + &self.rules.iter().map(|rule| as_item(&rule.to_yaml())).collect::<String>()
+        yaml::write(&self.in_file(), true)
+    }
+
+    fn in_file(&self) -> Self {
+        let rules = self.rules.iter().map(|rule| RuleSpec { lines: None, ..rule.clone() }).collect();
+        Self { rules, ..self.clone() }
     }
 }
 
@@ -138,18 +138,6 @@ impl RuleSpec {
     /// Returns the name of the alert or the metric.
     pub fn name(&self) -> &str {
         self.alert.as_deref().or(self.record.as_deref()).unwrap_or_default()
-    }
-
-    fn to_yaml(&self) -> String {
-        let mut lines = Vec::new();
-        let expr = Some(&self.expr).filter(|expr| !expr.is_empty());
-        add_texts(&mut lines, [("alert", self.alert.as_ref()), ("record", self.record.as_ref()), ("expr", expr)]);
-        add_texts(&mut lines, self.source.texts());
-        lines.extend(self.source.skip_empty.then(|| "skip_empty: true".to_owned()));
-        add_texts(&mut lines, [("for", self.hold.as_ref()), ("keep_firing_for", self.keep_firing_for.as_ref())]);
-        add_map(&mut lines, "labels", &self.labels);
-        add_map(&mut lines, "annotations", &self.annotations);
-        lines.join("\n")
     }
 }
 
@@ -180,39 +168,8 @@ impl Source {
 
 /// Returns groups by their namespace as YAML.
 pub fn to_yaml(namespaces: &BTreeMap<&str, Vec<&GroupSpec>>) -> String {
-    let namespace = |(name, groups): (&&str, &Vec<&GroupSpec>)| {
-        format!("{}:\n{}", quoted(name), groups.iter().map(|group| as_item(&group.to_yaml())).collect::<String>())
-    };
-    if namespaces.is_empty() { "{}\n".to_owned() } else { namespaces.iter().map(namespace).collect() }
-}
-
-fn add_texts<const N: usize>(lines: &mut Vec<String>, fields: [(&str, Option<&String>); N]) {
-    lines.extend(fields.into_iter().filter_map(|(name, text)| Some(format!("{name}: {}", quoted(text?)))));
-}
-
-fn add_map(lines: &mut Vec<String>, name: &str, map: &BTreeMap<String, String>) {
-    lines.extend((!map.is_empty()).then(|| format!("{name}:")));
-    lines.extend(map.iter().map(|(name, value)| format!("  {}: {}", quoted(name), quoted(value))));
-}
-
-fn as_item(yaml: &str) -> String {
-    yaml.lines().enumerate().map(|(at, line)| format!("  {} {line}\n", if at == 0 { '-' } else { ' ' })).collect()
-}
-
-/// Quotes a text on one line. Escapes the characters that YAML 1.1 forbids or takes for the end of a line.
-pub fn quoted(text: &str) -> String {
-    let is_special =
-        |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
-    if !text.contains(is_special) {
-        return format!("'{}'", text.replace('\'', "''"));
-    }
-    let escaped = text.chars().map(|c| match c {
-        '"' | '\\' => format!("\\{c}"),
-        '\n' => "\\n".to_owned(),
-        _ if is_special(c) => format!("\\u{:04x}", u32::from(c)),
-        _ => c.to_string(),
-    });
-    format!("\"{}\"", escaped.collect::<String>())
+    let files = namespaces.iter().map(|(name, groups)| (name, Vec::from_iter(groups.iter().map(|it| it.in_file()))));
+    yaml::write(&BTreeMap::from_iter(files), true)
 }
 
 /// The route of the groups. A namespace and the name of a group can follow, each percent-encoded.

@@ -1,6 +1,8 @@
 //! Writes settings as YAML, for `/config`. This does not reveal the mesh secret, because only the path of its file is a
 //! setting.
 
+use std::collections::BTreeMap;
+
 use super::Config;
 use super::settings::{SETTINGS, Setting};
 
@@ -17,18 +19,12 @@ impl Config {
     }
 
     fn write(&self, wanted: impl Fn(&Setting) -> bool) -> String {
-        let mut lines = Vec::new();
-        let mut section = "";
+        let mut sections = BTreeMap::<_, BTreeMap<_, _>>::new();
         for setting in SETTINGS.iter().filter(|setting| wanted(setting)) {
-            let (its_section, name) = setting.key.split_once('.').expect("every key has a section");
-            if its_section != section {
-                lines.push(format!("{its_section}:"));
-                section = its_section;
-            }
-            // JSON on one line is YAML too (YAML 1.2, section 1.3).
-            lines.push(format!("  {name}: {}", (setting.show)(self).to_json()));
+            let (section, name) = setting.key.split_once('.').expect("every key has a section");
+            sections.entry(section).or_default().insert(name, (setting.show)(self).to_json());
         }
-        if lines.is_empty() { "{}\n".to_owned() } else { lines.join("\n") + "\n" }
+        serde_saphyr::to_string(&sections).expect("all keys are texts")
     }
 }
 
@@ -42,10 +38,10 @@ mod tests {
         assert_eq!(config.to_yaml_of_changes(), "{}\n");
         config.mesh.copies = 5;
         config.own.seeds = vec!["a:1".to_owned()];
-        assert_eq!(config.to_yaml_of_changes(), "node:\n  seeds: [\"a:1\"]\nmesh:\n  copies: 5\n");
+        assert_eq!(config.to_yaml_of_changes(), "mesh:\n  copies: 5\nnode:\n  seeds:\n  - a:1\n");
         let whole = config.to_yaml();
         assert!(
-            SETTINGS.iter().all(|setting| whole.contains(&format!("  {}: ", setting.key.split_once('.').unwrap().1)))
+            SETTINGS.iter().all(|setting| whole.contains(&format!("  {}:", setting.key.split_once('.').unwrap().1)))
         );
     }
 }

@@ -4,15 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use logmesh_api::alerts::groups::{GroupSpec, quoted};
+use logmesh_api::alerts::groups::GroupSpec;
 use logmesh_api::objects::{Key, Kind, Object};
+use logmesh_api::yaml::scalar;
 use serde_json::Value;
 
 use super::items::{SECTIONS, Section};
 use super::secrets;
 use crate::Failure;
 use crate::consent::say;
-use crate::dashboard::file::{scalar, to_yaml};
+use crate::dashboard::file::to_yaml;
 use crate::output::{counted, printable, warn};
 
 /// Writes the files. There are no subdirectories, so that they fit into a ConfigMap.
@@ -70,7 +71,7 @@ pub(super) fn show(object: &Object, mut conceal: impl FnMut(&str) -> String) -> 
         let value = match object.content.get(field) {
             Some(_) if secrets(&object.key).contains(&field) => conceal(field),
             Some(value) => inline(value),
-            None if field == "parameters" => quoted("?"),
+            None if field == "parameters" => scalar("?").into_owned(),
             None => continue,
         };
         text += &format!("{field}: {value}\n");
@@ -92,7 +93,7 @@ fn lines(fields: &[(&str, &String)]) -> String {
 
 fn inline(value: &Value) -> String {
     match value {
-        Value::String(text) => scalar(text),
+        Value::String(text) => scalar(text).into_owned(),
         Value::Array(items) => format!("[{}]", Vec::from_iter(items.iter().map(inline)).join(", ")),
         other => other.to_string(),
     }

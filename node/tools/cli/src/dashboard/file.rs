@@ -1,6 +1,5 @@
 //! Reads and writes the files of dashboards. JSON is read as YAML.
 
-use logmesh_api::alerts::groups::quoted;
 use logmesh_api::dashboards::{DASHBOARD_BYTES_MAX, Dashboard};
 use logmesh_settings::yaml::{self, Mistake, Node, Reader, Value};
 use serde_json::Value as Json;
@@ -105,49 +104,7 @@ fn parse<T: std::str::FromStr + Into<Json>>(node: &Node, why: &str) -> Result<Js
 
 /// Returns a dashboard as YAML, with the fields in the order of their types.
 pub(crate) fn to_yaml(dashboard: &Dashboard) -> String {
-    let mut json = serde_json::to_string(dashboard).expect("all maps have text as keys");
-    // JSON is YAML, too.
-    load(&mut json).ok().and_then(|mut documents| documents.pop()).map_or(json, |node| lines_of(&node).join("\n"))
-}
-
-fn lines_of(map: &Node) -> Vec<String> {
-    let Value::Map(entries) = &*map.value else { return vec![inline(map, Shape::Text)] };
-    let mut lines = Vec::new();
-    for (key, value) in entries {
-        let (name, shape) = (inline(key, Shape::Text), Shape::of(key.text().unwrap_or_default()));
-        match (shape, &*value.value) {
-            (Shape::Maps, Value::List(items)) if !items.is_empty() => {
-                lines.push(format!("{name}:"));
-                let indent = |(at, line)| format!("  {} {line}", if at == 0 { '-' } else { ' ' });
-                lines.extend(items.iter().flat_map(|item| lines_of(item).into_iter().enumerate().map(indent)));
-            }
-            _ => lines.push(format!("{name}: {}", inline(value, shape))),
-        }
-    }
-    lines
-}
-
-fn inline(node: &Node, shape: Shape) -> String {
-    let entry = |(key, value): &(Node, Node)| format!("{}: {}", inline(key, shape), inline(value, shape));
-    match &*node.value {
-        Value::Null => "null".to_owned(),
-        Value::Text(text) if matches!(shape, Shape::Number | Shape::Flag) => text.clone(),
-        Value::Text(text) => scalar(text),
-        Value::List(items) => format!("[{}]", Vec::from_iter(items.iter().map(|item| inline(item, shape))).join(", ")),
-        Value::Map(entries) => format!("{{{}}}", Vec::from_iter(entries.iter().map(entry)).join(", ")),
-    }
-}
-
-/// Returns a text as YAML on one line.
-pub(crate) fn scalar(text: &str) -> String {
-    if is_plain(text) { text.to_owned() } else { quoted(text) }
-}
-
-/// Returns whether common readers of YAML take a text without quotes for a text.
-fn is_plain(text: &str) -> bool {
-    let is_keyword = ["null", "true", "false", "yes", "no", "on", "off"].iter().any(|it| text.eq_ignore_ascii_case(it));
-    let has_only_words = text.chars().all(|c| c.is_alphanumeric() || matches!(c, ' ' | '_' | '-'));
-    text.starts_with(char::is_alphabetic) && !text.ends_with(' ') && has_only_words && !is_keyword
+    logmesh_api::yaml::write(dashboard, false).trim_end_matches('\n').to_owned()
 }
 
 const TEXT_EXPECTED: &str = "expected a text; put quotes around a value that begins with { or [";
