@@ -27,7 +27,7 @@ pub struct Node {
 }
 
 /// The content of a [`Node`].
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 pub enum Value {
     /// Nothing, `~` or `null`.
     #[default]
@@ -280,6 +280,13 @@ impl Node {
             }
         }
         error
+    }
+}
+
+impl PartialEq for Node {
+    /// Ignores the positions.
+    fn eq(&self, other: &Self) -> bool {
+        self.value == other.value
     }
 }
 

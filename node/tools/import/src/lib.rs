@@ -15,7 +15,7 @@ mod yaml;
 use std::collections::{BTreeMap, BTreeSet};
 
 use logmesh_collect::Settings;
-use yaml_rust2::Yaml;
+use logmesh_settings::yaml::Node;
 
 use self::notes::Notes;
 use self::yaml::{entries, items, scalar};
@@ -51,13 +51,13 @@ impl Translation {
 
     fn of(bytes: &[u8]) -> Result<Self, String> {
         let documents = yaml::load(bytes)?;
-        let config = documents.iter().find(|config| items(&config["scrape_configs"]).any(Yaml::is_hash));
+        let config = documents.iter().find(|config| items(&config["scrape_configs"]).any(yaml::is_map));
         let config =
             config.ok_or("has no scrape_configs at its top level, so it is not a configuration of Promtail")?;
         scrapes::check_size(&config["scrape_configs"])?;
         let settings = Settings { sources: Vec::new(), ..Settings::default() };
         let mut translation = Self { settings, notes: Notes::default() };
-        if documents.iter().filter(|document| document.is_hash()).count() > 1 {
+        if documents.iter().filter(|document| yaml::is_map(document)).count() > 1 {
             translation.notes.left_out("further documents", "only the first one with scrape_configs is read");
         }
         translation.add_clients(items(&config["client"]).chain(items(&config["clients"])));
@@ -75,7 +75,7 @@ impl Translation {
         Ok(translation)
     }
 
-    fn add_clients<'a>(&mut self, clients: impl Iterator<Item = &'a Yaml>) {
+    fn add_clients<'a>(&mut self, clients: impl Iterator<Item = &'a Node>) {
         for (at, client) in clients.enumerate() {
             if at > 0 {
                 let why = "records are stored once, with the tenant and the external_labels of the first client";
@@ -94,7 +94,7 @@ impl Translation {
         }
     }
 
-    fn add_headers(&mut self, headers: &Yaml) {
+    fn add_headers(&mut self, headers: &Node) {
         for (name, value) in entries(headers) {
             if name.eq_ignore_ascii_case("X-Scope-OrgID") {
                 self.set_tenant(value);
@@ -104,17 +104,17 @@ impl Translation {
         }
     }
 
-    fn set_tenant(&mut self, value: &Yaml) {
+    fn set_tenant(&mut self, value: &Node) {
         if let Some(tenant) = scalar(value).filter(|tenant| !tenant.is_empty()) {
             tenant.clone_into(&mut self.settings.tenant);
         }
     }
 
-    fn note_variables(&mut self, config: &Yaml) {
+    fn note_variables(&mut self, config: &Node) {
         let mut names = BTreeSet::new();
         yaml::add_variables(&config["scrape_configs"], &mut names);
         let others = self.settings.labels.values().chain([&self.settings.tenant]);
-        others.for_each(|text| yaml::add_variables(&Yaml::String(text.clone()), &mut names));
+        others.for_each(|text| names.extend(yaml::variables(text)));
         if !names.is_empty() {
             let what = format!("the variables {}", Vec::from_iter(names).join(", "));
             self.notes.left_out(&what, "replace them with their values, for example with envsubst");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use yaml_rust2::Yaml;
+use logmesh_settings::yaml::Node;
 
 use super::Labels;
 use super::yaml::{entries, is_set, scalar};
@@ -38,10 +38,10 @@ impl Notes {
     }
 
     /// Returns the pairs of a map of strings, in which null is empty. Notes all other entries.
-    pub(super) fn labels(&mut self, what: &str, map: &Yaml) -> Labels {
+    pub(super) fn labels(&mut self, what: &str, map: &Node) -> Labels {
         let mut labels = Labels::new();
         for (name, value) in entries(map) {
-            if map.is_hash() && (scalar(value).is_some() || !is_set(value)) {
+            if super::yaml::is_map(map) && (scalar(value).is_some() || !is_set(value)) {
                 labels.insert(name.to_owned(), scalar(value).unwrap_or_default().to_owned());
             } else {
                 self.left_out(&format!("{name} in {what}"), "it is not of the form `name: text`");

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use logmesh_collect::{Format, JobSettings, MatchAction, MatchStage, SourceKind, Stage, TemplateStage};
 use logmesh_settings::stages::Selection;
+use logmesh_settings::yaml::Node;
 use logmesh_template::regexes::translate_regex;
-use yaml_rust2::Yaml;
 
 use super::notes::Notes;
 use super::yaml::{entries, has_text, is_true, items, scalar};
@@ -14,8 +14,8 @@ use super::{relabel, stages};
 
 /// The parts of a job of Promtail that become stages. `None` stands for a list that is left out.
 pub(super) struct Parts<'a> {
-    pub(super) rules: Option<&'a Yaml>,
-    pub(super) stages: Option<&'a Yaml>,
+    pub(super) rules: Option<&'a Node>,
+    pub(super) stages: Option<&'a Node>,
     /// Whether Promtail's lines are whole entries of the journal.
     has_json_lines: bool,
 }
@@ -24,7 +24,7 @@ struct Pipeline<'a> {
     job: &'a mut JobSettings,
     /// `None` for a job with paths.
     source: Option<SourceKind>,
-    all: &'a Yaml,
+    all: &'a Node,
     notes: &'a mut Notes,
     /// The fields and labels, and possibly [`LINE`], that can have other values than in Promtail.
     doubtful: BTreeSet<String>,
@@ -71,7 +71,7 @@ pub(super) fn translate(job: &mut JobSettings, source: Option<SourceKind>, parts
 }
 
 impl<'a> Parts<'a> {
-    pub(super) fn of(scrape: &'a Yaml) -> Self {
+    pub(super) fn of(scrape: &'a Node) -> Self {
         let has_json_lines = is_true(&scrape["journal"]["json"]);
         Self { rules: Some(&scrape["relabel_configs"]), stages: Some(&scrape["pipeline_stages"]), has_json_lines }
     }
@@ -79,7 +79,7 @@ impl<'a> Parts<'a> {
 
 impl Pipeline<'_> {
     /// Translates a list of stages. `outer` is the number of their `match`, such as `2.`.
-    fn stages(&mut self, list: &Yaml, outer: &str, reach: Reach) -> Vec<Stage> {
+    fn stages(&mut self, list: &Node, outer: &str, reach: Reach) -> Vec<Stage> {
         let mut stages = Vec::new();
         for (at, item) in items(list).enumerate() {
             for (name, body) in entries(item) {
@@ -104,15 +104,15 @@ impl Pipeline<'_> {
         stages
     }
 
-    fn leave_out(&mut self, name: &str, body: &Yaml, what: &str, why: &str) {
+    fn leave_out(&mut self, name: &str, body: &Node, what: &str, why: &str) {
         self.notes.left_out(what, why);
         self.doubtful.extend(outputs(name, body));
         // Nested stages and geoip set values that `outputs` does not list.
-        self.has_unknown_labels |= name == "geoip" || body["stages"].is_array();
+        self.has_unknown_labels |= name == "geoip" || super::yaml::is_list(&body["stages"]);
     }
 
     /// Checks what a stage reads, and records what it writes.
-    fn follow(&mut self, name: &str, body: &Yaml, stage: Stage, reach: Reach) -> Result<Stage, String> {
+    fn follow(&mut self, name: &str, body: &Node, stage: Stage, reach: Reach) -> Result<Stage, String> {
         let inputs = inputs(name, body);
         let template = scalar(&body["template"]).unwrap_or_default();
         let is_read = |field: &&String| inputs.contains(field) || template.contains(&format!(".{field}"));
@@ -146,7 +146,7 @@ impl Pipeline<'_> {
         Ok(stage)
     }
 
-    fn nest(&mut self, stage: MatchStage, list: &Yaml, number: &str, reach: Reach) -> Result<Option<Stage>, String> {
+    fn nest(&mut self, stage: MatchStage, list: &Node, number: &str, reach: Reach) -> Result<Option<Stage>, String> {
         let selection = Selection::new(&stage.selector)?;
         let mut names = selection.selector.selector().matchers.iter().map(|matcher| matcher.name.as_str());
         let doubt = names.find(|name| self.is_doubtful_label(name));
@@ -192,7 +192,7 @@ impl Pipeline<'_> {
     }
 
     /// Returns a stage for the field in which Promtail keeps the decoded line, if a later stage reads it.
-    fn set_format(&mut self, name: &str, body: &Yaml, what: &str, reach: Reach) -> Result<Option<Stage>, String> {
+    fn set_format(&mut self, name: &str, body: &Node, what: &str, reach: Reach) -> Result<Option<Stage>, String> {
         for (key, _) in entries(body) {
             self.notes.left_out(&format!("{key} in {what}"), "partial lines are joined up to 1 MiB");
         }
@@ -212,7 +212,7 @@ impl Pipeline<'_> {
         Ok(is_read.then_some(Stage::Template(copy)))
     }
 
-    fn set_multiline(&mut self, body: &Yaml, what: &str, reach: Reach) -> Result<(), String> {
+    fn set_multiline(&mut self, body: &Node, what: &str, reach: Reach) -> Result<(), String> {
         if self.source == Some(SourceKind::Journal) {
             return Err("entries of the journal are never joined".to_owned());
         } else if reach != Reach::All || self.has_replaced_line {
@@ -234,15 +234,15 @@ impl Pipeline<'_> {
     }
 }
 
-fn has_multiline(list: &Yaml) -> bool {
+fn has_multiline(list: &Node) -> bool {
     items(list).flat_map(entries).any(|(name, body)| name == "multiline" || has_multiline(&body["stages"]))
 }
 
 /// Returns the fields that a stage names as its input.
-fn inputs(name: &str, body: &Yaml) -> Vec<String> {
+fn inputs(name: &str, body: &Node) -> Vec<String> {
     let sources: Vec<String> = items(&body["source"]).filter_map(scalar).map(str::to_owned).collect();
     let field =
-        |(label, field): (&str, &Yaml)| scalar(field).filter(|field| !field.is_empty()).unwrap_or(label).to_owned();
+        |(label, field): (&str, &Node)| scalar(field).filter(|field| !field.is_empty()).unwrap_or(label).to_owned();
     match name {
         "labels" | "structured_metadata" => entries(body).map(field).collect(),
         "regex" | "json" | "logfmt" | "replace" | "decolorize" | "drop" if sources.is_empty() => vec![LINE.to_owned()],
@@ -251,8 +251,8 @@ fn inputs(name: &str, body: &Yaml) -> Vec<String> {
 }
 
 /// Returns the fields and labels that a stage writes.
-fn outputs(name: &str, body: &Yaml) -> Vec<String> {
-    let keys = |map: &Yaml| entries(map).map(|(key, _)| key.to_owned()).collect::<Vec<_>>();
+fn outputs(name: &str, body: &Node) -> Vec<String> {
+    let keys = |map: &Node| entries(map).map(|(key, _)| key.to_owned()).collect::<Vec<_>>();
     let groups = scalar(&body["expression"]).unwrap_or_default().split('<').skip(1);
     let groups = groups.filter_map(|after| Some(after.split_once('>')?.0.to_owned()));
     match name {

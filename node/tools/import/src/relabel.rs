@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use logmesh_collect::{RelabelAction, RelabelStage, SourceKind, Stage, TemplateStage};
 use logmesh_settings::stages::{METADATA_PREFIX, check};
-use yaml_rust2::Yaml;
+use logmesh_settings::yaml::Node;
 
 use super::notes::Notes;
 use super::yaml::{entries, items, scalar};
@@ -22,7 +22,7 @@ pub(super) struct Rules {
 }
 
 /// Translates a list of rules. `None` stands for a list that is left out.
-pub(super) fn translate(list: Option<&Yaml>, source: Option<SourceKind>, notes: &mut Notes) -> Rules {
+pub(super) fn translate(list: Option<&Node>, source: Option<SourceKind>, notes: &mut Notes) -> Rules {
     let mut rules = Rules { has_unknown_labels: list.is_none(), ..Rules::default() };
     for rule in list.into_iter().flat_map(items) {
         let sources: Vec<&str> = items(&rule["source_labels"]).filter_map(scalar).collect();
@@ -46,7 +46,7 @@ pub(super) fn translate(list: Option<&Yaml>, source: Option<SourceKind>, notes: 
 }
 
 impl Rules {
-    fn add(&mut self, rule: &Yaml, action: &str, sources: &[&str], source: Option<SourceKind>) -> Result<(), String> {
+    fn add(&mut self, rule: &Node, action: &str, sources: &[&str], source: Option<SourceKind>) -> Result<(), String> {
         let text = |key: &str| scalar(&rule[key]).map(str::to_owned);
         let action = match action {
             "replace" => None,
@@ -107,7 +107,7 @@ fn sets(stage: &Stage, label: &str) -> bool {
 }
 
 /// Returns whether a built-in source sets the same label from the same origin.
-fn is_built_in(rule: &Yaml, sources: &[&str], target: &str) -> bool {
+fn is_built_in(rule: &Node, sources: &[&str], target: &str) -> bool {
     if ["__path__", "__host__"].contains(&target) {
         return !sources.is_empty() && sources.iter().all(|name| name.starts_with("__meta_kubernetes_"));
     }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use logmesh_collect::{Format, JobSettings, Settings, SourceKind};
+use logmesh_settings::yaml::Node;
 use logmesh_template::regexes::{RegexError, anchored};
-use yaml_rust2::Yaml;
 
 use super::globs::{self, covers};
 use super::notes::Notes;
@@ -13,7 +13,7 @@ use super::yaml::{children, entries, is_set, is_true, items, scalar};
 
 /// Fails if the translation would take long. Each job and glob is compared with all others, and each target compiles the
 /// regular expressions of its job.
-pub(super) fn check_size(all: &Yaml) -> Result<(), String> {
+pub(super) fn check_size(all: &Node) -> Result<(), String> {
     let (mut count, mut cost) = (0, 0);
     for scrape in items(all) {
         for target in
@@ -35,7 +35,7 @@ pub(super) fn check_size(all: &Yaml) -> Result<(), String> {
 }
 
 /// Adds the cost of the regular expressions in a value, and that of the value itself.
-fn add_cost(value: &Yaml, cost: &mut usize) -> Result<(), String> {
+fn add_cost(value: &Node, cost: &mut usize) -> Result<(), String> {
     *cost += VALUE_COST + scalar(value).map_or(0, str::len);
     for key in ["expression", "regex", "firstline"] {
         // Stages accept larger expressions than queries do.
@@ -49,7 +49,7 @@ fn add_cost(value: &Yaml, cost: &mut usize) -> Result<(), String> {
 }
 
 /// Adds all jobs to `settings`.
-pub(super) fn translate(all: &Yaml, settings: &mut Settings, notes: &mut Notes) {
+pub(super) fn translate(all: &Node, settings: &mut Settings, notes: &mut Notes) {
     for scrape in items(all) {
         let name = scalar(&scrape["job_name"]).filter(|name| !name.is_empty()).unwrap_or("promtail");
         notes.job = Some(name.to_owned());
@@ -80,8 +80,8 @@ fn note_hidden_sources(settings: &Settings, notes: &mut Notes) {
 
 /// One job of Promtail.
 struct Scrape<'a> {
-    all: &'a Yaml,
-    scrape: &'a Yaml,
+    all: &'a Node,
+    scrape: &'a Node,
     name: &'a str,
     settings: &'a mut Settings,
     notes: &'a mut Notes,
@@ -114,7 +114,7 @@ impl Scrape<'_> {
         }
     }
 
-    fn add_files(&mut self, target: &Yaml) {
+    fn add_files(&mut self, target: &Node) {
         let unknown = entries(target).filter(|(key, _)| !["targets", "labels"].contains(key));
         unknown.for_each(|(key, _)| self.notes.unknown(&format!("static_configs.{key}")));
         let mut labels = self.notes.labels("labels", &target["labels"]);
@@ -174,7 +174,7 @@ impl Scrape<'_> {
         self.settings.jobs.insert(place, job);
     }
 
-    fn add_journal(&mut self, journal: &Yaml) {
+    fn add_journal(&mut self, journal: &Node) {
         for (key, value) in entries(journal) {
             let why = match (key, scalar(value).map(|text| text.trim_end_matches('/'))) {
                 ("labels", _) | ("path", Some("/var/log/journal" | "/run/log/journal")) => continue,

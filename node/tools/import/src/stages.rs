@@ -2,14 +2,14 @@
 
 use logmesh_collect::Stage;
 use logmesh_settings::stages::check;
+use logmesh_settings::yaml::Node;
 use serde_json::{Map, Value, json};
-use yaml_rust2::Yaml;
 
 use super::notes::Notes;
 use super::yaml::{entries, is_set, is_true, items, scalar};
 
 /// Returns a valid stage, without the nested stages of a `match`. Notes the parts that it lacks under `what`.
-pub(super) fn read(name: &str, body: &Yaml, what: &str, notes: &mut Notes) -> Result<Stage, String> {
+pub(super) fn read(name: &str, body: &Node, what: &str, notes: &mut Notes) -> Result<Stage, String> {
     let settings = match name {
         "labels" | "structured_metadata" | "static_labels" => json!(notes.labels(what, body)),
         "labeldrop" | "labelallow" => strings(body),
@@ -23,7 +23,7 @@ pub(super) fn read(name: &str, body: &Yaml, what: &str, notes: &mut Notes) -> Re
     check(&stage).map(|()| stage)
 }
 
-fn read_keys(name: &str, keys: &[&str], body: &Yaml, what: &str, notes: &mut Notes) -> Result<Value, String> {
+fn read_keys(name: &str, keys: &[&str], body: &Node, what: &str, notes: &mut Notes) -> Result<Value, String> {
     let mut settings = Map::new();
     for (key, value) in entries(body) {
         let value = match key {
@@ -83,7 +83,7 @@ fn remove_invalid_parts(stage: &mut Stage, what: &str, notes: &mut Notes) {
     }
 }
 
-fn strings(list: &Yaml) -> Value {
+fn strings(list: &Node) -> Value {
     items(list).filter_map(scalar).collect()
 }
 
