@@ -1,4 +1,5 @@
-//! Reads globs as shells and other log shippers write them.
+//! Reads globs as shells and other log shippers write them. globset cannot do this: its `?` and its classes match a byte
+//! instead of a letter, it lacks `{01..12}`, and it does not say which directories a search must enter.
 
 use glob::Pattern;
 
@@ -51,7 +52,7 @@ fn compile<T>(globs: &[String], parse: impl Fn(&str) -> Result<T, String>) -> Re
     for glob in globs {
         let invalid = |why| format!("{glob:?} is not a valid glob: {why}");
         let plain = CLASSES.iter().fold(glob.clone(), |glob, (name, members)| glob.replace(name, members));
-        let alternatives = expand(&plain).map_err(invalid)?;
+        let alternatives = expand_braces(&plain).map_err(invalid)?;
         for alternative in &alternatives {
             all.push(parse(alternative).map_err(invalid)?);
         }
@@ -61,7 +62,7 @@ fn compile<T>(globs: &[String], parse: impl Fn(&str) -> Result<T, String>) -> Re
 }
 
 /// Returns one glob for each choice within the braces.
-fn expand(glob: &str) -> Result<Vec<String>, String> {
+pub fn expand_braces(glob: &str) -> Result<Vec<String>, String> {
     let (mut waiting, mut done) = (vec![glob.to_owned()], Vec::new());
     if glob.len() > GLOB_BYTES_MAX {
         return Err(format!("it has more than {GLOB_BYTES_MAX} bytes"));

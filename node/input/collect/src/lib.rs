@@ -35,7 +35,7 @@ pub use collected::Collected;
 pub use collector::{Collector, POLL_INTERVAL, POSITION_PREFIX};
 pub use events::{Cursor, EVENTS_JOB, Events, Step};
 pub use files::BLOCKED_KEY;
-pub use globs::{escape_glob, split_outside_braces};
+pub use globs::{escape_glob, expand_braces, split_outside_braces};
 pub use host::Host;
 pub use job::check_label_names;
 pub use multiline::{Joinable, Joiner, Multiline};

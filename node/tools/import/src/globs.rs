@@ -4,22 +4,14 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 use glob::Pattern;
-use logmesh_collect::escape_glob;
+use logmesh_collect::{escape_glob, expand_braces};
 
 /// Returns globs that together match the same paths.
 pub(super) fn translate(glob: &str) -> Result<Vec<String>, String> {
     if glob.len() > GLOB_BYTES_MAX {
         return Err(format!("it has more than {GLOB_BYTES_MAX} bytes"));
     }
-    let (mut waiting, mut done) = (vec![tokens(glob)?], Vec::new());
-    for _ in 0..STEPS_MAX.min(COPIED_BYTES_MAX / glob.len().max(1)) {
-        let Some(tokens) = waiting.pop() else { return Ok(done) };
-        match alternatives(&tokens)? {
-            Some(alternatives) => waiting.extend(alternatives.into_iter().rev()),
-            None => done.push(join(&tokens)),
-        }
-    }
-    Err("its braces have too many alternatives".to_owned())
+    Ok(expand_braces(&respell(glob)?)?.iter().map(|glob| merge_stars(glob)).collect())
 }
 
 /// Returns whether the translated glob `wide` matches the paths of `narrow`. Misses globs that only overlap.
@@ -47,34 +39,34 @@ fn matches(glob: &str, path: &str) -> bool {
     counts.last() == Some(&names.len())
 }
 
-#[derive(Clone, PartialEq, Eq)]
-enum Token {
-    /// Translated text.
-    Text(String),
-    Star,
-    Open,
-    Comma,
-    Close,
-}
-
-fn tokens(glob: &str) -> Result<Vec<Token>, String> {
-    let (mut chars, mut tokens) = (glob.chars().peekable(), Vec::new());
+/// Writes escapes, classes and braces as a job does.
+fn respell(glob: &str) -> Result<String, String> {
+    // The place of each open brace, and whether it has a comma.
+    let (mut chars, mut text, mut open) = (glob.chars().peekable(), String::new(), Vec::new());
     while let Some(c) = chars.next() {
-        tokens.push(match c {
-            '\\' => Token::Text(escape_glob(&chars.next().ok_or("it ends with a backslash")?.to_string())),
-            '[' => Token::Text(class(&mut chars).ok_or("a class such as [a-z] is empty or not closed")?),
+        match c {
+            '\\' => match chars.next().ok_or("it ends with a backslash")? {
+                sign @ (',' | '}') if !open.is_empty() => text.extend(['[', sign, ']']),
+                other => text += &escape_glob(&other.to_string()),
+            },
+            '[' => text += &class(&mut chars).ok_or("a class such as [a-z] is empty or not closed")?,
             // The user replaces a variable by hand.
             '$' if chars.peek() == Some(&'{') => {
-                Token::Text(format!("${}}}", chars.by_ref().take_while(|c| *c != '}').collect::<String>()))
+                text += &format!("${}}}", chars.by_ref().take_while(|c| *c != '}').collect::<String>());
             }
-            '*' => Token::Star,
-            '{' => Token::Open,
-            ',' => Token::Comma,
-            '}' => Token::Close,
-            _ => Token::Text(c.to_string()),
-        });
+            '}' => match open.pop() {
+                // For a job, braces without a choice would stand for themselves.
+                Some((at, false)) => _ = text.remove(at),
+                Some(_) | None => text.push(c),
+            },
+            _ => {
+                open.extend((c == '{').then_some((text.len(), false)));
+                open.last_mut().into_iter().for_each(|(_, has_comma)| *has_comma |= c == ',');
+                text.push(c);
+            }
+        }
     }
-    Ok(tokens)
+    if open.is_empty() { Ok(text) } else { Err("a brace is not closed".to_owned()) }
 }
 
 /// Translates a class after its `[`. The classes of a job have no escapes, so `]`, `!` and `-` need certain places.
@@ -102,55 +94,15 @@ fn class(chars: &mut Peekable<Chars<'_>>) -> Option<String> {
     })
 }
 
-/// Returns one glob for each alternative of the first braces, or `None` if there are none.
-fn alternatives(tokens: &[Token]) -> Result<Option<Vec<Vec<Token>>>, String> {
-    let Some(open) = tokens.iter().position(|token| *token == Token::Open) else { return Ok(None) };
-    let (mut depth, mut bounds) = (0, vec![open]);
-    for (at, token) in tokens.iter().enumerate().skip(open + 1) {
-        match token {
-            Token::Open => depth += 1,
-            Token::Close if depth > 0 => depth -= 1,
-            Token::Comma if depth == 0 => bounds.push(at),
-            Token::Close => {
-                bounds.push(at);
-                let glob =
-                    |pair: &[usize]| [&tokens[..open], &tokens[pair[0] + 1..pair[1]], &tokens[at + 1..]].concat();
-                return Ok(Some(bounds.windows(2).map(glob).collect()));
-            }
-            Token::Text(_) | Token::Star | Token::Comma => {}
-        }
-    }
-    Err("a brace is not closed".to_owned())
-}
-
-/// Writes tokens. Several stars are one, unless two of them are a whole component.
-fn join(tokens: &[Token]) -> String {
-    let component = |tokens: &[Token]| {
-        if tokens == [Token::Star, Token::Star] {
-            return "**".to_owned();
-        }
-        let mut tokens = tokens.to_vec();
-        tokens.dedup_by(|one, other| *one == Token::Star && *other == Token::Star);
-        tokens.iter().map(Token::text).collect()
+/// Several stars are one, unless two of them are a whole component.
+fn merge_stars(glob: &str) -> String {
+    let merged = |part: &str| {
+        let mut chars = Vec::from_iter(part.chars());
+        chars.dedup_by(|one, other| part != "**" && *one == '*' && *other == '*');
+        String::from_iter(chars)
     };
-    tokens.split(|token| token.text() == "/").map(component).collect::<Vec<_>>().join("/")
+    Vec::from_iter(glob.split('/').map(merged)).join("/")
 }
 
-impl Token {
-    fn text(&self) -> &str {
-        match self {
-            Self::Text(text) => text,
-            Self::Star => "*",
-            Self::Open => "{",
-            Self::Comma => ",",
-            Self::Close => "}",
-        }
-    }
-}
-
-/// Maximum globs that one can become, including the intermediate ones.
-const STEPS_MAX: usize = 2000;
-/// Maximum total length of these globs.
-const COPIED_BYTES_MAX: usize = 200_000;
 /// Maximum length of a glob, as of a path in Linux. Each alternative is a copy of it.
 const GLOB_BYTES_MAX: usize = 4096;

@@ -54,6 +54,8 @@ const CASES: &[(&str, &str, &str)] = &[
     ("{a,b}{1,2}.log", "a1.log b2.log", "a3.log"),
     ("{**/,}x.{log,txt}", "a/b/x.txt x.log", "x.csv"),
     ("{[,x],y}.log", ",.log y.log", "z.log"),
+    ("{a}{1..2}.log", "a1..2.log", "a1.log"),
+    (r"{a\},{b}}.log", "a}.log b.log", "a.log"),
     ("a,b.log", "a,b.log", "b.log"),
     (r"\[prod\]*.log", "[prod]a.log", "p.log"),
     (r"\[a\]/x.log", "[a]/x.log", "a/x.log"),
