@@ -17,7 +17,6 @@ use logmesh_runtime::metrics::Metrics;
 use logmesh_runtime::policies::Policies;
 use logmesh_runtime::recorder::{ALERTS_TENANT, RecordWriter, Recorder};
 use logmesh_settings::config::{AlertSettings, Config};
-use logmesh_store::Store;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +26,7 @@ use crate::app::SharedApp;
 /// Returns the parts. They do nothing until [`start`].
 pub(super) fn assemble(
     config: &Config,
-    (policies, store): (&Policies, &Store),
+    policies: &Policies,
     metrics: &Arc<Metrics>,
     queries: &Arc<QueryService>,
     history: History,
@@ -35,7 +34,7 @@ pub(super) fn assemble(
     let duties = Arc::new(Duties::default());
 
     let deleted = history.deleted.clone();
-    let keeper = Keeper::new(queries.clone(), policies.clone(), store.clone(), deleted.clone(), config.alerts.late_max);
+    let keeper = Keeper::new(queries.clone(), policies.clone(), deleted.clone(), config.alerts.late_max);
     let notifier = Arc::new(Notifier::new(policies.watch(), deleted, metrics.clone(), external_url(config)));
 
     let ruler = Arc::new(Ruler::new(Parts {

@@ -108,7 +108,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
         forwarding,
         limiter,
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
-        alerts: super::alerts::assemble(&config, (&policies, &store), &metrics, &queries, history),
+        alerts: super::alerts::assemble(&config, &policies, &metrics, &queries, history),
         state,
         lifecycle: Lifecycle::default(),
         secrets: watch::Sender::default(),

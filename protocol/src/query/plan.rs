@@ -39,8 +39,7 @@ pub struct SurveyAnswer {
     /// The batches that the node should hold but cannot read now, because they are damaged, quarantined or not verified
     /// since the start. An entry without batches names the present journal.
     pub damaged: BTreeMap<SegmentId, SeqSet>,
-    /// The hours that the node has left to the archive, if it has listed its own segments. They are sent before the answer,
-    /// and older releases send none.
+    /// The hours that the node has left to the archive, if it has listed its own segments. They are sent before the answer.
     #[serde(skip)]
     pub register: Option<Coverage>,
 }

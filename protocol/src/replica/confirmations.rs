@@ -1,8 +1,7 @@
 //! An operator's confirmation that a retention class may delete at once, for example to free a full disk.
 //!
 //! A confirmation is a policy that names exactly what the operator has seen: the terms of the class and the placement. It
-//! ends their notice periods on all nodes. Every later change gets a notice period of its own. Older releases ignore the
-//! policy, and wait.
+//! ends their notice periods on all nodes. Every later change gets a notice period of its own.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

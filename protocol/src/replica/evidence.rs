@@ -165,8 +165,7 @@ pub(super) fn salt_for(context: &mut Context, members: &Members, peer: NodeId) -
     salt
 }
 
-/// Tells whether one of the two nodes chose `salt` when it knew their present starts. No earlier run can have sent it then. The
-/// salts of older releases are all random, so this node learns what they hold only from the comparisons that it begins.
+/// Tells whether one of the two nodes chose `salt` when it knew their present starts. No earlier run can have sent it then.
 pub(super) fn is_of_present_runs(context: &Context, members: &Members, peer: NodeId, salt: Salt) -> bool {
     salt.ends_with(&sum_of_starts(context, members, peer))
 }

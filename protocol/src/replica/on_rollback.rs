@@ -104,7 +104,7 @@ impl Replica {
     }
 }
 
-/// Returns the runs on which the stop in `row` relies. Older releases name none.
+/// Returns the runs on which the stop in `row` relies. The stops of releases before 0.3.0 name none.
 fn takers<'a>(policies: &'a PolicyTable, row: &MemberRow) -> Option<impl Iterator<Item = &'a str>> {
     let (incarnation, runs) = policies.get(&key(row.node))?.split_once(' ')?;
     (incarnation.parse() == Ok(row.incarnation)).then(|| runs.split(' '))

@@ -21,7 +21,6 @@ use logmesh_protocol::retention::Definition;
 use logmesh_query::{Deleted, QueryService};
 use logmesh_runtime::jobs::Outcome;
 use logmesh_runtime::policies::Policies;
-use logmesh_store::Store;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
@@ -36,7 +35,6 @@ use crate::ruler::{Loaded, Ruler};
 pub struct Keeper {
     queries: Arc<QueryService>,
     policies: Policies,
-    store: Store,
     deleted: watch::Receiver<Deleted>,
     /// The setting `alerts.late_max`.
     late_max: Duration,
@@ -49,19 +47,10 @@ impl Keeper {
     pub fn new(
         queries: Arc<QueryService>,
         policies: Policies,
-        store: Store,
         deleted: watch::Receiver<Deleted>,
         late_max: Duration,
     ) -> Self {
-        Self {
-            queries,
-            policies,
-            store,
-            deleted,
-            late_max,
-            permits: Semaphore::new(QUERIES_MAX),
-            latest: Mutex::default(),
-        }
+        Self { queries, policies, deleted, late_max, permits: Semaphore::new(QUERIES_MAX), latest: Mutex::default() }
     }
 
     /// Keeps one duty for each figure, as long as the node runs.

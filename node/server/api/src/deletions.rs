@@ -148,8 +148,6 @@ open_enum! {
         Away = "away",
         /// The node has been away for so long that the others have given it up.
         GivenUp = "given_up",
-        /// The node runs a release that cannot erase, or not in all places.
-        OlderRelease = "older_release",
     }
 }
 

@@ -89,7 +89,6 @@ fn place(NodeRemains { node, name, reason }: &NodeRemains) -> String {
         RemainsReason::Unwritable => "its disk is full or has failed",
         RemainsReason::Away => "away; it erases them when it returns",
         RemainsReason::GivenUp => "given up; start it again, or destroy its disk and run `logmesh forget`",
-        RemainsReason::OlderRelease => "runs an older release; upgrade it",
         RemainsReason::Other(word) => word,
     };
     printable(&format!("  {}: {why}", if name.is_empty() { node } else { name }))
