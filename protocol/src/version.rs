@@ -1,7 +1,5 @@
 //! The level as a number, for the requests of queries.
 
-pub use logmesh_base::format::DiskFormat;
-
 use crate::level::Level;
 
 /// The message versions that a node reads and writes.

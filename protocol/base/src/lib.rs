@@ -9,7 +9,6 @@ pub mod captures;
 pub mod codec;
 pub mod condition;
 pub mod escapes;
-pub mod format;
 pub mod id;
 pub mod ledger;
 pub mod merkle;

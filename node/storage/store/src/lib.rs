@@ -113,7 +113,6 @@ pub use extent::Extent;
 pub use footprints::{Footprint, Precision};
 pub use foreign::{Foreign, Located, ObjectReader};
 pub use frames::Frames;
-pub use logmesh_base::format::DiskFormat;
 pub use logmesh_base::ledger::LedgerEntry;
 pub use logmesh_blocks::Probe;
 pub use marks::Reach;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::Rows;
@@ -332,11 +331,6 @@ impl Store {
     /// claims to have all its data.
     pub fn forget_loss(&self) -> Result<(), std::io::Error> {
         remove_mark(&self.db().path, LOSS)
-    }
-
-    /// Returns the format of new extents.
-    pub fn format(&self) -> DiskFormat {
-        DiskFormat::PRESENT
     }
 
     /// Saves disk space and files: frees the space of dropped extents, merges the files of small extents, and shrinks the

@@ -7,7 +7,6 @@ use logmesh_logql::{LineFilter, LineOp, LinePattern, Stage};
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::reading::{Layers, without_colours};
 use logmesh_protocol::record::{Labels, metadata_pairs};
-use logmesh_protocol::version::DiskFormat;
 use logmesh_runtime::recorder::AUDIT_TENANT;
 
 use super::conceal::{CLOSE, OPEN, escaped};
@@ -28,12 +27,11 @@ pub struct Texts {
 impl Texts {
     /// Returns the query of the deletion of a text, or why it has none.
     pub fn conceal(text: &str) -> Result<String, String> {
-        Self::conceal_for(text, DiskFormat::PRESENT, true)
+        Self::conceal_for(text, true)
     }
 
-    /// Like [`Texts::conceal`], in a form that all members of a mesh with this format can read. Release 0.3.0 cannot apply
-    /// `any_case`.
-    pub fn conceal_for(text: &str, format: DiskFormat, any_case: bool) -> Result<String, String> {
+    /// Like [`Texts::conceal`], but finds other cases only with `any_case`, which release 0.3.0 cannot apply.
+    pub fn conceal_for(text: &str, any_case: bool) -> Result<String, String> {
         // Blanking never makes a record longer. A shorter text would also occur by chance.
         let cases = |letter: char| letter.to_lowercase().chain(letter.to_uppercase()).chain([letter]);
         if text.chars().filter_map(|letter| cases(letter).map(char::len_utf8).min()).sum::<usize>() < Self::BLANK.len()
@@ -41,9 +39,8 @@ impl Texts {
             return Err(format!("it must have at least {} bytes; select shorter ones with a query", Self::BLANK.len()));
         }
         let salt: Salt = rand::random();
-        let layered = if format >= DiskFormat::Seven { LAYERED } else { "" };
         Ok(format!(
-            "{PREFIX}{} {}{DECODED}{layered}",
+            "{PREFIX}{} {}{DECODED}{LAYERED}",
             HEXLOWER.encode(&salt),
             Hashed::of(&salt, text, any_case).token()
         ))
@@ -238,7 +235,7 @@ mod tests {
             ("München", "M%FCnchen", false),
             (r"C:\newü", r"C:\new\u00fc", false),
         ] {
-            let query = Texts::conceal_for(text, DiskFormat::Six, false).unwrap();
+            let query = Texts::conceal_for(text, false).unwrap().replace(LAYERED, "");
             let covers = |query: &str| Texts::read(query).unwrap().are_in(line);
             assert_eq!((covers(&query), covers(query.strip_suffix(DECODED).unwrap())), (true, was_covered), "{line}");
         }
@@ -247,7 +244,7 @@ mod tests {
     #[test]
     fn only_new_deletions_ignore_the_case() {
         for any_case in [false, true] {
-            let texts = Texts::read(&Texts::conceal_for("Hunter2", DiskFormat::PRESENT, any_case).unwrap()).unwrap();
+            let texts = Texts::read(&Texts::conceal_for("Hunter2", any_case).unwrap()).unwrap();
             assert_eq!(["Hunter2", "hunter2", "HUNTER2"].map(|line| texts.are_in(line)), [true, any_case, any_case]);
         }
     }
@@ -257,8 +254,8 @@ mod tests {
         for (text, line) in
             [("key=Xq7s", "\x1b[2mkey\x1b[0m=Xq7s"), ("key=a b", r"key\u001b[m=a+b"), ("one\ntwo", "one#012two")]
         {
-            for (format, covers) in [(DiskFormat::Six, false), (DiskFormat::Seven, true)] {
-                let query = Texts::conceal_for(text, format, false).unwrap();
+            let new = Texts::conceal_for(text, false).unwrap();
+            for (query, covers) in [(new.replace(LAYERED, ""), false), (new, true)] {
                 assert_eq!(
                     [Texts::read(&query).unwrap().are_in(line), Texts::reads_layers(&query)],
                     [covers; 2],
