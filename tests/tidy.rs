@@ -7,6 +7,8 @@ mod documents;
 mod imports;
 #[path = "tidy/layers.rs"]
 mod layers;
+#[path = "tidy/levels.rs"]
+mod levels;
 #[path = "tidy/reading.rs"]
 mod reading;
 #[path = "tidy/suites.rs"]

@@ -25,7 +25,6 @@ pub mod policy;
 pub mod query;
 pub mod replica;
 pub mod retention;
-pub mod version;
 
 pub use logmesh_base::{
     batch, captures, codec, condition, id, ledger, merkle, moved, pace, reading, record, rows, segment, selection,
