@@ -198,7 +198,12 @@ impl Received {
     /// Returns the sentences about records that were not stored as they were sent.
     fn changes(&self) -> Vec<String> {
         let adapted = &self.accepted.adapted;
-        self.warnings.iter().cloned().chain((adapted.count > 0).then(|| adapted.to_string())).collect()
+        self.warnings
+            .iter()
+            .chain(&self.accepted.warning)
+            .cloned()
+            .chain((adapted.count > 0).then(|| adapted.to_string()))
+            .collect()
     }
 
     /// Adds the headers that say what was stored.

@@ -29,6 +29,8 @@ pub struct Accepted {
     pub rejected: Rejected,
     /// The records whose times may be wrong.
     pub doubts: Doubts,
+    /// Why records may have been misread, for the sender.
+    pub warning: Option<String>,
     /// The place in the request of each record of each group, if the protocol answers for each record.
     pub numbers: BTreeMap<Window, VecDeque<u64>>,
     /// Whether a record that is too old gets the time of its arrival, because its sender would not learn of a rejection.

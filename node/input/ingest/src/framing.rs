@@ -77,7 +77,7 @@ impl Framer {
             if head.len() < UTF16_HEAD_BYTES && may_be_utf16 && !has_ended {
                 return Ok(None);
             }
-            if lacks_mark(head) {
+            if head.iter().take(2).any(|byte| *byte == 0) && lacks_mark(head) {
                 return Err(FrameError::Unmarked);
             }
             let marked = Encoding::for_bom(head).filter(|(encoding, _)| *encoding != encoding_rs::UTF_8);

@@ -90,10 +90,10 @@ pub fn decode_as(
         collector.push(stream, times.of(record, &row, rest), &metadata, record)
     };
     let (mut rows, mut finished, mut rest) = (Rows::new(&Header::Auto), Vec::new(), body);
-    let (mut splitter, mut misencoded) = (Splitter::new(encoding, usize::MAX), 0);
+    let (mut splitter, mut is_misencoded) = (Splitter::new(encoding, usize::MAX), false);
     for line in splitter.lines(body, true) {
         rest = rest.get(line.length..).unwrap_or_default();
-        misencoded += u64::from(line.is_misencoded);
+        is_misencoded |= line.is_misencoded;
         let is_row = rows.add(&line.text, |columns, row| finished.push((columns, row)));
         finished.drain(..).try_for_each(|(columns, row)| push(Some(&columns), &row, &[]))?;
         if !is_row && !line.is_blank() {
@@ -105,14 +105,8 @@ pub fn decode_as(
     }
     rows.finish(|columns, row| finished.push((columns, row)));
     finished.iter().try_for_each(|(columns, row)| push(Some(columns), row, &[]))?;
-    let mut accepted = Accepted { doubts: times.doubts, ..collector.finish() };
-    if misencoded > 0 {
-        accepted.adapted.count = accepted.adapted.count.max(misencoded);
-        accepted
-            .adapted
-            .explain(Some("charset"), || describe_misencoded(encoding) + "; name it as the charset of Content-Type");
-    }
-    Ok(accepted)
+    let warning = is_misencoded.then(|| describe_misencoded(encoding) + "; name it as the charset of Content-Type");
+    Ok(Accepted { doubts: times.doubts, warning, ..collector.finish() })
 }
 
 /// Returns the shift that `logmesh push` gives a file with this text.
@@ -321,7 +315,7 @@ mod tests {
         ] {
             assert_eq!(times_and_lines([content_type, None, None], body), [(0, line.to_owned())]);
         }
-        assert!(decode(b"\xfc", &labels(), &plain_limits(), NOW).unwrap().adapted.to_string().contains("charset"));
+        assert!(decode(b"\xfc", &labels(), &plain_limits(), NOW).unwrap().warning.unwrap().contains("charset"));
         assert!(decode(&utf16[2..], &labels(), &plain_limits(), NOW).unwrap_err().to_string().contains("charset"));
     }
 

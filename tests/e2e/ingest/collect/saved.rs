@@ -62,16 +62,19 @@ fn no_encoding_hides_a_secret_from_redaction() {
         ("unmarked.log", utf16("пароль=hunter2\r\n")),
         ("latin1.log", b"pw=gr\xfcnhunter2\n".to_vec()),
         ("appended.log", [b"first\n".to_vec(), utf16("then pw=hunter2\r\n")].concat()),
-        ("reverse.log", [utf16("\u{feff}first\r\n"), b"then pw=hunter2\r\n".to_vec(), utf16("\n")].concat()),
+        ("reverse.log", [utf16("\u{feff}first\r\n"), b"then pw=hunter22\r\n".to_vec(), utf16("\n")].concat()),
     ] {
         fs::write(host.path(name), &bytes).unwrap();
         let (status, _, errors) = run_logmesh(&["push", &host.path(name), "--to", &url]);
         assert!(status.success() != (name == "unmarked.log") && errors.contains("--encoding"), "{name}: {errors}");
         let reply = node.client().post("/logmesh/v1/lines?job=http", &[], &bytes).unwrap();
-        assert_eq!(reply.status == 400, name == "unmarked.log", "{name}");
+        let said =
+            if name == "unmarked.log" { Some(reply.text()) } else { reply.header("logmesh-warning").map(Into::into) };
+        assert!((reply.status == 400) == (name == "unmarked.log") && said.unwrap().contains("charset"), "{name}");
     }
     wait_count(&node, r#"{job=~"files|push|http"} |~ `^(then )?\[redacted\]$`"#, 9);
     assert_eq!(count(&node.client(), r#"{job=~"files|push|http"} != "first""#), 9);
-    let shown = run(&["status"]).1;
+    let (_, output, errors) = run(&["status"]);
+    let shown = output + &errors;
     assert!(shown.contains("unmarked.log: it looks like UTF-16") && shown.contains(r"kept as \xNN"), "{shown}");
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use jiff::tz::TimeZone;
 use logmesh_base::time::Timestamp;
 use logmesh_ingest::table::{Columns, Row, Table};
-use logmesh_ingest::text::{Line, Splitter};
+use logmesh_ingest::text::{Line, Splitter, UTF_8};
 use logmesh_ingest::timestamps::{TimestampFormat, TimestampReader};
 
 use super::content::Content;
@@ -100,7 +100,9 @@ pub(super) fn is_rerun(position: &Position, metadata: &Metadata, content: &mut C
         return Ok(false);
     }
     let head = content.read(0, HEAD_BYTES)?;
-    Ok(Splitter::new(None, usize::MAX).lines(&head, true).all(|line| time_of(new.modified, None, &line.text).is_none()))
+    Ok(Splitter::new(Some(UTF_8), usize::MAX)
+        .lines(&head, true)
+        .all(|line| time_of(new.modified, None, &line.text).is_none()))
 }
 
 /// Returns the time of a line, only to compare it with others of its file.
