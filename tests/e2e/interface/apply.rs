@@ -17,6 +17,8 @@ fn a_new_mesh_equals_the_exported_one_despite_kills() {
     let (old, mut new) = (Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]), Mesh::start(1, &[]));
     let (client, hook) = (old.client(0), old.client(0).url("/live?hunter2"));
     COMMANDS.lines().for_each(|command| _ = client.run(&command.replace("URL", &hook)));
+    let history = client.run("history");
+    assert!(history.contains("36h") && history.contains("20000B"), "members of 0.3.0 read only these forms: {history}");
     let token = client.output_of("token create --right read,save,alert --selector {team=`cart`}").unwrap();
     let team = client.with_token(token.trim());
     for (client, (path, body)) in [&client, &team].into_iter().flat_map(|client| SAVED.map(|saved| (client, saved))) {
@@ -39,11 +41,7 @@ fn a_new_mesh_equals_the_exported_one_despite_kills() {
         exported["alerts-shop-teams.yaml"].contains("search: 'timeout'") && !exported["rules.yaml"].contains("filter")
     );
     assert!(exported.values().all(|text| !text.contains("hunter2")));
-    let history = client.run("history");
-    assert!(
-        history.contains("36h") && history.contains("20000B") && exported["receivers.yaml"].contains("90m"),
-        "{history}"
-    );
+    assert!(exported["receivers.yaml"].contains("repeat: 90m"));
     apply(&client, &files, "--check", 0, &["the mesh equals", "the owner first keeps 41 objects"]);
     assert!(!apply(&client, &files, "", 0, &["adopt"]).contains("change ") && listings(&client) == before);
     assert_eq!(team.json("/logmesh/v1/objects/owners").as_array().unwrap().len(), 4);
@@ -322,7 +320,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("groups: []\nrules: &a [{name: a, action: redact}]", "only the alerts"),
     ("{apiVersion: v1, kind: ConfigMap, data: {a: 'rules: [{action: redact}]'}}", "only the alerts"),
     ("{tenant: fake, groups: [{name: a, rules: [{alert: A, expr: vector(1)}]}]}", "is called default"),
-    ("views: [", "a.yaml:2:1: invalid YAML"),
+    ("views: [", "a.yaml:1:8: invalid YAML"),
     ("\nrecievers: []", "a.yaml:2:1: unknown field; did you mean receivers?"),
     ("views: [{name: a, parameters: b}]", "it is also in"),
     ("rules:\n- name: a\n  tenant:\n  action: drop", "a.yaml:3:3: tenant: the value is empty"),

@@ -27,7 +27,9 @@ fn a_file_reaches_all_nodes_and_its_export_changes_nothing() {
     );
     assert_eq!(saved["dashboard"]["panels"][1]["title"], "404");
     let yaml = other.try_run("dashboard export Shop").unwrap();
-    for field in ["by: - url_path", "merge: - url_path", "of: http_took", "label: host_name", "- x_request_id"] {
+    for field in
+        ["by: - 'url_path'", "merge: - 'url_path'", "of: 'http_took'", "label: 'host_name'", "- 'x_request_id'"]
+    {
         assert!(Vec::from_iter(yaml.split_whitespace()).join(" ").contains(field), "{yaml}");
     }
     let json = other.try_run("dashboard show Shop --json").unwrap();
@@ -58,7 +60,7 @@ fn each_undo_goes_further_back_and_a_stale_change_is_refused() {
     client.try_run("dashboard remove b").unwrap();
     assert_eq!(names(&client), ["a"]);
     client.try_run("dashboard undo b").unwrap();
-    assert!(client.try_run("dashboard show b").unwrap().contains("title: New"));
+    assert!(client.try_run("dashboard show b").unwrap().contains("title: 'New'"));
     assert!(client.try_run("dashboard undo b").unwrap_err().contains("another dashboard has this name"));
     client.try_run("dashboard remove a --forever").unwrap();
     assert!(client.try_run("dashboard undo a").unwrap_err().contains("there is no dashboard"));

@@ -49,7 +49,7 @@ fn panels_and_variables_are_translated_and_the_rest_is_listed() {
     }
     assert!(with_file(&client, "dashboard import", classic().to_string()).unwrap_err().contains("use --replace"));
     let printed = with_file(&client, "dashboard import --dry-run --set pod=b-2", classic().to_string()).unwrap();
-    assert!(printed.contains("'rate({pod=\"b-2\"} [${step}])'") && !printed.contains("name: pod"), "{printed}");
+    assert!(printed.contains("'rate({pod=\"b-2\"} [${step}])'") && !printed.contains("name: 'pod'"), "{printed}");
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn a_written_group_is_read_back_equal() {
         assert_eq!(Group::parse(group.to_yaml().as_bytes()).map(|it| it.spec), Ok(group.clone()), "{text:?}");
         let listed = logmesh_api::alerts::groups::to_yaml(&[("<<", vec![&group])].into());
         assert_eq!(read_rule_file(listed.as_bytes()).unwrap()[0].group, group, "{text:?}");
-        for yaml in [logmesh_api::yaml::write(&[text], false), format!("[{}]", logmesh_api::yaml::scalar(text))] {
+        for yaml in [logmesh_api::yaml::write(&[text]), format!("[{}]", logmesh_api::yaml::scalar(text))] {
             use logmesh_settings::yaml::{Reader, Value, decode};
             let read = Reader::new(1 << 20).load(&mut decode(yaml.as_bytes()).unwrap()).unwrap();
             assert!(matches!(&*read[0].value, Value::List(items) if items[0].text() == Some(text)), "{yaml:?}");

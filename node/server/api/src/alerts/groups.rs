@@ -125,7 +125,7 @@ impl GroupSpec {
 
     /// Returns the group as YAML. All texts are quoted, so that no reader takes one for a number.
     pub fn to_yaml(&self) -> String {
-        yaml::write(&self.in_file(), true)
+        yaml::write(&self.in_file())
     }
 
     fn in_file(&self) -> Self {
@@ -169,7 +169,7 @@ impl Source {
 /// Returns groups by their namespace as YAML.
 pub fn to_yaml(namespaces: &BTreeMap<&str, Vec<&GroupSpec>>) -> String {
     let files = namespaces.iter().map(|(name, groups)| (name, Vec::from_iter(groups.iter().map(|it| it.in_file()))));
-    yaml::write(&BTreeMap::from_iter(files), true)
+    yaml::write(&BTreeMap::from_iter(files))
 }
 
 /// The route of the groups. A namespace and the name of a group can follow, each percent-encoded.

@@ -71,7 +71,7 @@ pub(super) fn show(object: &Object, mut conceal: impl FnMut(&str) -> String) -> 
         let value = match object.content.get(field) {
             Some(_) if secrets(&object.key).contains(&field) => conceal(field),
             Some(value) => inline(value),
-            None if field == "parameters" => scalar("?").into_owned(),
+            None if field == "parameters" => scalar("?"),
             None => continue,
         };
         text += &format!("{field}: {value}\n");
@@ -93,7 +93,7 @@ fn lines(fields: &[(&str, &String)]) -> String {
 
 fn inline(value: &Value) -> String {
     match value {
-        Value::String(text) => scalar(text).into_owned(),
+        Value::String(text) => scalar(text),
         Value::Array(items) => format!("[{}]", Vec::from_iter(items.iter().map(inline)).join(", ")),
         other => other.to_string(),
     }

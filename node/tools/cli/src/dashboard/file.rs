@@ -104,7 +104,7 @@ fn parse<T: std::str::FromStr + Into<Json>>(node: &Node, why: &str) -> Result<Js
 
 /// Returns a dashboard as YAML, with the fields in the order of their types.
 pub(crate) fn to_yaml(dashboard: &Dashboard) -> String {
-    logmesh_api::yaml::write(dashboard, false).trim_end_matches('\n').to_owned()
+    logmesh_api::yaml::write(dashboard).trim_end_matches('\n').to_owned()
 }
 
 const TEXT_EXPECTED: &str = "expected a text; put quotes around a value that begins with { or [";
