@@ -28,13 +28,13 @@ fn equal_lines_of_one_second_survive_a_stop_and_stay_apart() {
 #[test]
 fn a_restart_does_not_hide_a_drop_from_the_status() {
     let _turn = Weight::Light.turn();
-    let (_directory, mut node, address) = start(&["gelf+tcp"], |plan| plan.set("LOGMESH_COPIES", "1"));
-    send_and_wait(address, b"no JSON\0");
+    let (_directory, mut node, address) = start(&["forward+tcp"], |plan| plan.set("LOGMESH_COPIES", "1"));
+    send_and_wait(address, b"\x01");
     eventually(LONG_TIMEOUT, "the message is dropped", || (dropped(&node.client(), "malformed") == 1).then_some(()));
     assert!(node.terminate().success());
     node.restart();
     let status = node.client().run_expecting(1, "status --check");
-    assert!(status.contains("a socket has dropped messages: gelf+tcp: malformed (1, "), "{status}");
+    assert!(status.contains("a socket has dropped messages: forward+tcp: malformed (1, "), "{status}");
 }
 
 #[test]
