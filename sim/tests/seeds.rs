@@ -297,6 +297,7 @@ const FIXED: &[(u64, &str)] = &[
     (10_003_000_011_684, "simulator: it counted a handover that began and ended within one period as idle traffic"),
     (10_003_000_012_127, "simulator: it expected an old disk to know of an older release's stop once that was retired"),
     (10_003_000_017_387, "a segment without a second copy stayed finished when a member without a place returned"),
+    (10_000_000_001_099, "a head ended at a batch that an operator had given up"),
     (10_000_000_000_711_272, "a batch that was damaged on its only holder blocked all later receipts"),
     (10_000_000_008_110_453, "discarding refused records also gave up the recalled ones of their batch"),
     (10_000_000_011_003_010, "a forwarder stayed forgotten on a member after clocks had jumped by months"),

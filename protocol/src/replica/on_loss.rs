@@ -28,6 +28,7 @@ impl Replica {
         for (id, seqs) in self.lost() {
             let segment = self.segments.find_mut(&id).expect("it has lost batches");
             segment.quarantined = segment.quarantined.difference(&seqs);
+            segment.given_up_end = segment.given_up_end.max(seqs.end());
         }
         self.persistence.has_unknown_loss = false;
         self.persist_state();

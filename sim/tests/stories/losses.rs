@@ -1,6 +1,7 @@
-//! Nodes that lose their whole store.
+//! Nodes that lose their whole store, and losses that operators accept.
 
 use logmesh_protocol::replica::Input;
+use logmesh_protocol::seq_set::SeqSet;
 use logmesh_sim::spec::Fault;
 use logmesh_sim::world::{World, node};
 
@@ -43,6 +44,21 @@ fn a_store_can_be_replaced_after_a_clean_stop() {
     world.start(0);
     assert_eq!(complete_count(&mut world), 4);
     assert_promises_kept(world);
+}
+
+/// Regression test for seed 10000000001099.
+#[test]
+fn a_batch_that_was_given_up_hides_no_later_one_from_the_heads() {
+    let mut world = mesh(3);
+    write(&mut world, &[0], 3);
+    let (segment, seq) = world.corrupt(0).expect("others have a copy");
+    world.partition(&[0], &[1, 2]);
+    world.send_input(0, Input::Verified { segment, damaged: SeqSet::from_range(seq..seq + 1), whole: false });
+    world.run_for(secs(5));
+    world.inject(&Fault::AcceptLoss { node: 0 });
+    write(&mut world, &[0], 1);
+    world.run_for(secs(2));
+    assert_eq!(world.host(0).announced.heads.get(&(segment.window, segment.part)), Some(&4));
 }
 
 /// Returns four nodes. The first has accepted records while it was cut off, and has returned without its store.

@@ -40,6 +40,8 @@ pub(in crate::replica) struct Segment {
     pub(in crate::replica) measured_batches: u64,
     /// Damaged batches that are not restored yet.
     pub(in crate::replica) quarantined: SeqSet,
+    /// The end of the damaged batches that an operator has given up since the start.
+    pub(in crate::replica) given_up_end: u32,
     /// When the whole segment was last read and hashed.
     pub(in crate::replica) verified_at: Option<Instant>,
     /// When peers first and last asked whether they may drop their copies, without a long pause in between.
@@ -201,10 +203,11 @@ impl Segment {
     }
 
     /// Returns the number of batches written to the segment without a gap, which this node can announce as its head.
-    /// Damaged batches count too. Otherwise, damage would decrease the head, and no node would notice that the batches
-    /// after it are missing.
+    /// Damaged batches count too, even if they were given up. Otherwise, damage would decrease the head, and no node would
+    /// notice that the batches after it are missing.
     pub(in crate::replica) fn head(&self) -> u32 {
-        self.written().ranges().next().filter(|first| first.start == 0).map_or(0, |first| first.end)
+        let written = self.written().union(&SeqSet::from_range(0..self.given_up_end));
+        written.ranges().next().filter(|first| first.start == 0).map_or(0, |first| first.end)
     }
 
     /// Returns how much is held. Before the ledger was loaded, only the number of batches is known.
