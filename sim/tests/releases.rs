@@ -154,7 +154,24 @@ fn a_new_node_whose_seeds_are_silent_does_not_rise() {
 }
 
 #[test]
-fn a_node_of_another_mesh_does_not_lock_the_previous_release_out() {
+fn nodes_of_another_mesh_do_not_lock_the_previous_release_out() {
+    let mut world = World::of(&spec(&[THIS, PREVIOUS, THIS, THIS]));
+    world.partition(&[0, 1], &[2, 3]);
+    world.run_for(secs(HOUR + 20));
+    world.network.heal();
+    world.run_for(secs(30));
+    assert_eq!(levels(&world), [7, 7, 8, 8]);
+    let strays = [2, 3].map(|index| (node(index), Mismatch::Stray(Level::PRESENT)));
+    assert_eq!(replica(&world, 0).level_status().strays, strays);
+    world.crash(1);
+    world.host(1).config.levels = THIS;
+    world.start(1);
+    world.converge_within(secs(30)).unwrap();
+    assert_eq!(levels(&world), [8; 4]);
+}
+
+#[test]
+fn a_lone_node_gives_up_its_level_when_it_joins_a_mesh() {
     let mut spec = spec(&[THIS, PREVIOUS, THIS]);
     spec.nodes[2].is_founder = false;
     let mut world = World::of(&spec);
@@ -166,11 +183,7 @@ fn a_node_of_another_mesh_does_not_lock_the_previous_release_out() {
     world.start(2);
     world.network.heal();
     run(&mut world, 20);
-    assert_eq!(levels(&world), [7, 7, 8]);
-    assert_eq!(replica(&world, 0).level_status().strays, [(node(2), Mismatch::Stray(Level::PRESENT))]);
-    restart_as(&mut world, 1, THIS);
-    world.converge_within(secs(30)).unwrap();
-    assert_eq!(levels(&world), [8; 3]);
+    assert_eq!(levels(&world), [7; 3]);
 }
 
 /// A holder that lacks a batch says so. Otherwise, the next one would be asked only after ten seconds.

@@ -121,14 +121,14 @@ fn equal_seeds_give_equal_traces_everywhere() {
 
 /// Seeds and the hashes of all events in their simulations.
 const TRACES: &[(u64, u64)] = &[
-    (1, 0xcf1e_48cf_b698_9b3c),
+    (1, 0x72f1_8c62_3915_6535),
     (2, 0x9247_5c4d_602b_127a),
     (3, 0xf0b9_8d64_5693_72c1),
     (5, 0xeb37_7cd4_f30c_1755),
     (8, 0x4240_afd1_962a_4779),
     (13, 0x7167_1b3d_09de_967f),
     (21, 0x0c52_fba3_cdf9_748f),
-    (34, 0xc61a_06b1_0c94_cb09),
+    (34, 0x68c9_1351_da64_6386),
 ];
 
 /// Seeds that found a bug, with its description.
