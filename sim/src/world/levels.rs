@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::level::{Level, Levels};
-use logmesh_protocol::replica::{Recovered, Replica, risen_level};
+use logmesh_protocol::replica::{Output, Persistent, Recovered, Replica, risen_level};
 
 use super::World;
-use crate::host::Host;
+use crate::host::{DiskTask, Host};
 use crate::network::{Packet, nanos};
 
 /// What the levels of the hosts have been.
 #[derive(Default)]
 pub(super) struct Seen {
-    /// When each host first ran this release.
+    /// When each host first ran this release. Zero if it was no member then, so that no rise had to wait for it.
     upgraded_at: BTreeMap<NodeId, u64>,
     /// The hosts that have been at the present level, each with the time at which it got that disk.
     risen: BTreeMap<NodeId, u64>,
@@ -47,6 +47,8 @@ impl World {
     /// Prepares the start of a host. The initial members count as an old mesh, and later hosts have seeds.
     pub(super) fn prepare_level(&mut self, id: NodeId, is_founding: bool) {
         let is_uniform = self.spec.nodes.iter().all(|node| !node.is_founder || node.release == Levels::KNOWN);
+        let is_member = |replica: &Replica| replica.members_table().is_member(id);
+        let is_awaited = self.hosts.values().filter_map(|host| host.replica.as_ref()).all(is_member);
         let (has_seeds, host) = (self.hosts.len() > 1, &mut self.hosts[&id]);
         let found = Recovered { state: host.disk.state.clone(), ..Recovered::default() };
         host.config.seeks_mesh =
@@ -58,9 +60,8 @@ impl World {
             (host.disk.level, self.levels.has_risen) = (risen_level().into(), true);
         }
         if host.config.levels == Levels::KNOWN {
-            self.levels.upgraded_at.entry(id).or_insert(self.nanos);
+            self.levels.upgraded_at.entry(id).or_insert(if is_awaited { self.nanos } else { 0 });
         }
-        // A write can reach the disk during a crash.
         self.levels.has_risen |= host.disk.level == risen_level();
     }
 
@@ -76,9 +77,11 @@ impl World {
         is_readable && levels(sender).with(levels(receiver)).is_ok()
     }
 
-    /// Checks that all members of the first host that rises have run this release for long enough.
-    pub(super) fn check_rise(&mut self, id: NodeId) {
-        let Some(replica) = self.hosts[&id].replica.as_ref().filter(|_| !self.levels.has_risen) else { return };
+    /// Checks that all members of the first host that saves the present level have run this release for long enough.
+    pub(super) fn check_rise(&mut self, id: NodeId, work: &DiskTask) {
+        let DiskTask::Output(Output::Persist { what: Persistent::Level, bytes }) = work else { return };
+        let is_first = !self.levels.has_risen && *bytes == risen_level();
+        let Some(replica) = self.hosts[&id].replica.as_ref().filter(|_| is_first) else { return };
         self.levels.has_risen = true;
         // A countdown can begin one tick early, and clocks drift.
         let least = nanos(self.spec.config.rise_after.saturating_sub(Duration::from_secs(2))) / 100 * 99;

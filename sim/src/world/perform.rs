@@ -129,7 +129,6 @@ impl World {
                     let host = &mut self.hosts[&id];
                     host.exempt_until = host.exempt_until.max(self.nanos);
                 }
-                Event::LevelRose(_) => self.check_rise(id),
                 Event::Departed(other) => self.on_departed(id, other),
                 _ => {}
             }
@@ -228,6 +227,7 @@ impl World {
                 self.post(id, to, packet);
             }
             Action::DiskTask(work) => {
+                self.check_rise(id, &work);
                 let host = &self.hosts[&id];
                 let takes = if work.is_write() { host.quality.fsync } else { host.quality.read };
                 let more = if matches!(work, DiskTask::Output(Output::Drop(_))) { host.drop_slowness } else { 0 };
