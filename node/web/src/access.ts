@@ -1,6 +1,6 @@
 // The fields of access logs. The expression is that of the stage `fields`, so that loaded lines need no second request.
 
-import formats from "../../logql/src/access.txt";
+import formats from "../../search/logql/src/access.txt";
 import type { Labels } from "./lines";
 
 const parts = [...formats.matchAll(/^(\w+) = (.*)$/gm)];
