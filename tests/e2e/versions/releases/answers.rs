@@ -29,8 +29,14 @@ pub(super) fn difference(expected: &Value, found: &Value) -> Option<String> {
             let mut pairs = expected.iter().zip(found).enumerate();
             pairs.find_map(|(at, (one, other))| difference(one, other).map(|difference| format!("[{at}]{difference}")))
         }
+        _ if mapping(expected).is_some_and(|expected| Some(expected) == mapping(found)) => None,
         _ => inequality(expected, found),
     }
+}
+
+/// Reads a text of several lines as a mapping of YAML, in which quotes do not matter.
+fn mapping(text: &Value) -> Option<Value> {
+    serde_saphyr::from_str(text.as_str().filter(|text| text.contains('\n'))?).ok().filter(Value::is_object)
 }
 
 fn inequality(expected: &Value, found: &Value) -> Option<String> {
