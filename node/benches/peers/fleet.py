@@ -93,7 +93,7 @@ class Program(NamedTuple):
 
 
 def wait_for_members(node: Logmesh, count: int) -> None:
-    wait_until("the nodes have met", lambda: sum(member["state"] == "live" for member in node.status()["members"]) == count)
+    wait_until("the nodes have met", lambda: [it["state"] for it in node.status()["members"]].count("live") == count)
 
 
 @contextmanager
