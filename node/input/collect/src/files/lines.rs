@@ -224,7 +224,10 @@ impl Lines {
             self.streams[0].is_within_line = false;
             return;
         }
-        let fragment = containers::decode(job.format, &line.text);
+        // The escapes of invalid bytes are not JSON. `Text::decoded` takes the text of such a fragment from its bytes.
+        let lossy = (line.is_misencoded && job.format != Format::Plain).then(|| String::from_utf8_lossy(line.bytes));
+        let framed = lossy.as_deref().map(|text| containers::decode(job.format, text)).filter(|it| it.time.is_some());
+        let fragment = framed.unwrap_or_else(|| containers::decode(job.format, &line.text));
         let stream = &mut self.streams[fragment.stream];
         if offset < stream.stored {
             return;
@@ -268,7 +271,7 @@ impl Lines {
 impl Text {
     fn add_fragment(&mut self, now: Timestamp, line: &Line<'_>, fragment: &Fragment<'_>) {
         self.text.push_str(&fragment.text);
-        if fragment.is_partial || !self.bytes.is_empty() {
+        if fragment.is_partial || !self.bytes.is_empty() || (line.is_misencoded && fragment.time.is_some()) {
             // A line without the format of its runtime has no time.
             self.bytes.extend_from_slice(
                 &fragment.time.map_or(line.bytes.into(), |_| containers::fragment_bytes(line.bytes)),
