@@ -134,9 +134,8 @@ pub(super) fn assemble(components: Components) -> Assembled {
             transfers: Transfers::default(),
         }),
     });
-    let join = JoinWatcher::of(&app, components.expects_others, join);
-    let inputs = Inputs { incoming, local, seen: seen_sender, join, reopen: CancellationToken::new() };
-    Assembled { app, stopped, audit, inputs }
+    let (join, reopen) = (JoinWatcher::of(&app, components.expects_others, join), CancellationToken::new());
+    Assembled { app, stopped, audit, inputs: Inputs { incoming, local, seen: seen_sender, join, reopen } }
 }
 
 /// Gives the scans of this node their cache and their memory.

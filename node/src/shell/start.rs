@@ -107,8 +107,7 @@ pub(super) async fn start(
         config.replace = replace::resolve(&config, &network.gossip).await.map_err(RunError::Replace)?;
     }
     info!(%node, http = %port.address, mesh = %network.address, "node started");
-    info!("to search the logs, open {}", port.page_address());
-    info!("the manual is at {}{}", port.page_address().trim_end_matches('/'), logmesh_api::manual::PATH);
+    log_addresses(&port.page_address());
 
     let settings = shared_settings::recovered(&config.mesh, &changes);
     let seeks_mesh = contacts.names.is_empty() && !config.own.seeds.is_empty();
@@ -139,6 +138,11 @@ pub(super) async fn start(
     secrets::start(&running.app, secrets.saved);
     zone.into_iter().for_each(|error| kubernetes::zone::ask_again(&running.app, &error));
     Ok(Some(running))
+}
+
+fn log_addresses(page: &str) {
+    info!("to search the logs, open {page}");
+    info!("the manual is at {}{}", page.trim_end_matches('/'), logmesh_api::manual::PATH);
 }
 
 /// Decides how this start treats an earlier `logmesh leave`. Kubernetes would restart a container that refuses to start.

@@ -149,7 +149,7 @@ impl Top {
             Err(answer) => return Err(located(logql, client.refused(answer.status.as_u16(), &answer.text()))),
         };
         loop {
-            let reply: Reply = lines.next()?;
+            let reply: Reply = lines.parse_next()?;
             if reply.state.done {
                 return Ok(reply);
             }

@@ -224,7 +224,7 @@ impl Client {
 
 impl Lines<'_> {
     /// Waits for the next line, and parses it as JSON. Fails if the response has ended, or if the line reports an error.
-    pub fn next<T: DeserializeOwned>(&mut self) -> Result<T, ClientError> {
+    pub fn parse_next<T: DeserializeOwned>(&mut self) -> Result<T, ClientError> {
         let line = self.lines.recv().unwrap_or_else(|_| Err(io::ErrorKind::UnexpectedEof.into()));
         let line = line.map_err(|error| self.client.failed(error.into()))?;
         serde_json::from_slice(&line).map_err(|source| match serde_json::from_slice(&line) {

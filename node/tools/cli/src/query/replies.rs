@@ -176,7 +176,7 @@ impl Replies<'_> {
                 Err(ClientError::Incomplete { why: answer.text() })
             }
             Self::Whole(answer) => Err(client.refused(answer.status.as_u16(), &answer.text())),
-            Self::Parts(lines) => match lines.next()? {
+            Self::Parts(lines) => match lines.parse_next()? {
                 Line::Waiting { waiting_for } => return Ok(Part::Waiting(waiting_for)),
                 Line::Reply(reply) => Ok(*reply),
             },
