@@ -149,15 +149,23 @@ fn a_team_fills_only_its_own_quotas_and_histories() {
 #[test]
 fn the_log_says_how_many_changes_the_history_leaves_out() {
     let _turn = Weight::Light.turn();
-    let (mesh, [admin, ..]) = start();
-    let lines = String::from_iter((0..1007).map(|at| format!("user={at}\n")));
-    admin.post("/logmesh/v1/lines?app=a", &[], lines.as_bytes()).unwrap();
-    let rule = named(&json!({ "expr": "sum by (user) (count_over_time({app=`a`} | logfmt [5m]))" }));
+    let mesh = Mesh::start(1, &[("LOGMESH_QUERY_SERIES_MAX", "2000")]);
+    let admin = mesh.client(0);
+    let push = |first: usize, each: usize| {
+        let lines = String::from_iter((0..600 * each).map(|at| format!("user={} n={at}\n", first + at % 600)));
+        admin.post("/logmesh/v1/lines?app=a", &[], lines.as_bytes()).unwrap();
+    };
+    push(0, 1);
+    let rule = named(&json!({ "expr": "topk(600, sum by (user) (count_over_time({app=`a`} | logfmt [5m])))" }));
     assert_eq!(post(&admin, RULES, &json!({ "name": "g", "interval": "1s", "rules": [rule] })).status, 202);
+    let is_firing = || admin.json("/prometheus/api/v1/rules")["data"]["groups"][0]["rules"][0]["state"] == "firing";
+    eventually(LONG_TIMEOUT, "the alerts fire", || is_firing().then_some(()));
+    // All 600 alerts resolve, and as many others fire.
+    push(600, 2);
     let line = eventually(LONG_TIMEOUT, "the warning", || {
         mesh.nodes[0].log().lines().find(|line| line.contains("leaves out changes")).map(str::to_owned)
     });
-    assert!(line.contains("count=7") || line.contains("\"count\":7"), "{line}");
+    assert!(line.contains("count=200"), "{line}");
 }
 
 /// Returns a mesh, its admin, two teams, and a client without a selector.

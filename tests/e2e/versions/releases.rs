@@ -119,11 +119,13 @@ fn directory() -> PathBuf {
 
 /// The commits of all releases, the oldest first.
 const RELEASES: [&str; 5] = ["d39dcb6", "d5ca4a2", "393e3fe", "be52001", "e9e14750"];
-/// The facts of the last release that this one has removed. The changelog has an upgrade step for each.
+/// The facts of the last release that this one has removed. The changelog or the release notes name each.
 const REMOVED: &[&str] = &[
     "metric logmesh_frames_bytes_in",
     "metric logmesh_frames_bytes_out",
     "metric logmesh_gossip_refused",
+    r#"metric logmesh_job_restarts_total{name="format"}"#,
+    r#"metric logmesh_job_up{name="format"}"#,
     "metric logmesh_net_refused",
     "metric logmesh_scans_cancelled",
 ];

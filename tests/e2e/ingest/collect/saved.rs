@@ -52,7 +52,7 @@ fn commands_read_their_files_in_each_encoding() {
 fn no_encoding_hides_a_secret_from_redaction() {
     let (_turn, host) = (Weight::Light.turn(), Host::new());
     let utf16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
-    let mut node = host.plan().set("LOGMESH_COLLECT_PATHS", &host.path("*.log")).start();
+    let mut node = host.plan().set("LOGMESH_COLLECT_PATHS", &host.path("[ulr]*.log")).start();
     node.wait_ready();
     let url = node.client().url("");
     let run = |arguments: &[&str]| run_logmesh(&[arguments, &["--node", &url]].concat());
@@ -61,7 +61,7 @@ fn no_encoding_hides_a_secret_from_redaction() {
     for (name, bytes) in [
         ("unmarked.log", utf16("пароль=hunter2\r\n")),
         ("latin1.log", b"pw=gr\xfcnhunter2\n".to_vec()),
-        ("appended.log", [b"first\n".to_vec(), utf16("then pw=hunter2\r\n")].concat()),
+        ("later.log", [b"first\n".to_vec(), utf16("then pw=hunter2\r\n")].concat()),
         ("reverse.log", [utf16("\u{feff}first\r\n"), b"then pw=hunter22\r\n".to_vec(), utf16("\n")].concat()),
     ] {
         fs::write(host.path(name), &bytes).unwrap();

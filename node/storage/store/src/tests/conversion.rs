@@ -134,7 +134,7 @@ fn erased_and_dropped_records_do_not_return_from_a_concurrent_conversion() {
 fn packs_summaries_and_indexes_follow_the_conversion() {
     for layout in OLD {
         let small = Settings { extent_file_bytes_min: 0, pack_after: Duration::ZERO, ..Settings::default() };
-        let world = planted(layout, Settings { index_streams_min: 1, ..small });
+        let world = planted(layout, Settings { index_streams_min: 1, coalesced_bytes_max: 0, ..small });
         let is_indexed = || {
             let view = world.store.db().view();
             view.window_index(hour(), "default").is_some_and(|index| index.cover.has(&segment(0)))

@@ -22,17 +22,19 @@ fn refusal(typed: &Typed) -> String {
 }
 
 #[test]
-fn a_file_may_have_any_encoding_and_line_end() {
+fn a_file_may_have_a_mark_and_any_line_end_but_no_invalid_bytes() {
     let (text, file) = ("# für alle\n[node]\nzone = \"here\"\n", file(""));
     for bytes in [
         format!("\u{feff}{text}").into_bytes(),
         text.replace('\n', "\r").into_bytes(),
-        text.chars().map(|character| character as u8).collect(),
         format!("\u{feff}{}", text.replace('\n', "\r\n")).encode_utf16().flat_map(u16::to_le_bytes).collect(),
     ] {
         std::fs::write(file.path(), bytes).unwrap();
         assert_eq!(Loaded::load(&typed(Some(file.path()), &[], &[])).unwrap().config.own.zone, "here");
     }
+    std::fs::write(file.path(), Vec::from_iter(text.chars().map(|character| character as u8))).unwrap();
+    let refusal = format!("{:?}", Loaded::load(&typed(Some(file.path()), &[], &[])).expect_err("refused"));
+    assert!(refusal.contains("NotText { line: 1, column: 4 }"), "{refusal}");
 }
 
 #[test]
