@@ -234,7 +234,7 @@ fn run(world: &mut World, seconds: u64) {
 }
 
 fn replica(world: &World, index: u16) -> &Replica {
-    world.hosts[&node(index)].replica.as_ref().unwrap()
+    world.hosts[&node(index)].replica.as_ref().expect("the node runs")
 }
 
 /// Returns the levels of the running nodes.

@@ -165,7 +165,7 @@ fn keep_and_archive_of_the_default_class_change_in_one_run() {
         [(); 2].map(|()| Mesh::start(1, &[("LOGMESH_ARCHIVE_LOCATION", archive.path().to_str().unwrap())]));
     let client = mesh.client(0);
     let with = |terms: &str| write(&mesh, "files", &[("a.yaml", &format!("retention: [{{name: default, {terms}}}]"))]);
-    apply(&client, &with("keep: 2d, archive: 5d"), "", 1, &["+ archive: '5d'", "--yes"]);
+    apply(&client, &with("keep: 2d, archive: 5d"), "", 1, &["+ archive: 5d", "--yes"]);
     apply(&client, &with("keep: 2d, archive: 5d"), "--yes", 0, &["equals"]);
     assert_eq!(client.json("/logmesh/v1/retention")["classes"][0]["pending"]["archive"], "5d");
     apply(&client, &with("keep: 9d, archive: 8d"), "--yes", 1, &["shorter than keep", "nothing was changed"]);
@@ -198,7 +198,7 @@ fn pruning_takes_only_the_objects_of_its_owner_and_needs_all_members() {
     apply(&client, &theirs, "--owner b --check", 6, &["may differ"]);
     mesh.nodes[1].restart();
     mesh.wait_met();
-    apply(&mesh.client(1), &taken, "--owner b --take-over", 0, &["  + parameters: 'b=1'"]);
+    apply(&mesh.client(1), &taken, "--owner b --take-over", 0, &["  + parameters: b=1"]);
     eventually(LONG_TIMEOUT, "the owner has changed", || {
         client.try_run(&format!("apply --check {}", taken.display())).ok()
     });

@@ -232,7 +232,7 @@ fn filled_node() -> Mesh {
     let client = mesh.client(0);
     push(&client, "kept", "leaked");
     push_lines(&client, "line");
-    client.run(r#"delete {app="kept"}|="leaked" --since 1h --yes"#);
+    client.run(r#"delete {app="kept"}|="leaked" --since 1h --plain --yes"#);
     client.run("rules add pins --redact --regex pin[0-9]+ --replacement hidden");
     mesh
 }
