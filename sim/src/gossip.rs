@@ -1,5 +1,5 @@
 //! A model of gossip, based on chitchat 0.11 as `node/mesh/gossip` runs it. It covers the pace of rounds, peer selection, lost
-//! datagrams and failure detection. It leaves out that a large mesh keeps the pace of a small one for an older release.
+//! datagrams and failure detection.
 //!
 //! Each node stores the latest heartbeat and the latest announcement version of every other node. An exchange takes the
 //! maximum of both sides, which equals scuttlebutt reconciliation as long as everything fits into one datagram.

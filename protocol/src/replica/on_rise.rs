@@ -19,9 +19,9 @@ use crate::id::NodeId;
 use crate::level::{Level, Levels, Mismatch};
 use crate::member::MemberTable;
 
-/// The way of this node to the next level.
+/// This node's progress towards the next level.
 pub(super) struct Rise {
-    /// What the disk should have.
+    /// The latest state, which may not be saved yet.
     kept: Kept,
     saved: Saved<Kept>,
     /// Whether this node has never met another, and its seeds may lead to a mesh.

@@ -11,7 +11,7 @@ use super::World;
 use crate::host::{DiskTask, Host};
 use crate::network::{Packet, nanos};
 
-/// What the levels of the hosts have been.
+/// The upgrades and rises so far.
 #[derive(Default)]
 pub(super) struct Seen {
     /// When each host first ran this release. Zero if it was no member then, so that no rise had to wait for it.

@@ -1,4 +1,4 @@
-//! What any release stored still opens, and programs written against the last one still work.
+//! The data of every release still opens, and programs written against the last one still work.
 //!
 //! Each directory in `tests/releases/` was recorded from the binary of one release, and never changes:
 //!

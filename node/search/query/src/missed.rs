@@ -26,7 +26,7 @@ use super::service::{Evaluated, QueryService};
 use super::tenants::Scope;
 use super::wire::{PageQuery, Values};
 
-/// What a client has read.
+/// The position of a client: the batches that it has read, and the rest of its round.
 #[derive(Debug, Serialize, Deserialize)]
 struct Cursor {
     /// When the mesh was last known to have only the `hours`.

@@ -1,7 +1,7 @@
 //! The answers of a node's own HTTP API. Handlers write these types, and commands read them.
 //!
 //! Commands also talk to nodes of the releases before and after theirs. Therefore, missing fields have defaults, unknown fields are ignored,
-//! and enums keep unknown values. What the manual of the last release shows must stay.
+//! and enums keep unknown values. The fields in the last release's manual must stay.
 
 pub mod alerts;
 pub mod archive;

@@ -4,7 +4,7 @@
 //! timestamp, then everything else in one column compressed with zstd. The digest is the hash of everything after it.
 //! Because this includes the other hashes, the digest is enough to verify the whole extent.
 //!
-//! Headers of an old [`Layout`] are decoded to the same type. What they lack gets the value that promises least.
+//! Headers of an old [`Layout`] are decoded to the same type. Each missing field gets a value with which queries skip nothing.
 
 use std::ops::Range;
 

@@ -48,7 +48,7 @@ pub struct Listing {
     pub bytes: u64,
 }
 
-/// What a prune is about to remove.
+/// The backups and objects that a prune will remove.
 pub struct Removal<'a> {
     /// The backups, the newest first.
     pub backups: &'a [Stamp],

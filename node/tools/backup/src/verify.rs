@@ -14,7 +14,7 @@ use super::manifest::Entry;
 use super::site::{ARCHIVE_ID, Contents, Fault, Outcome, Site};
 use super::work::{Progress, in_parallel};
 
-/// What a location without faults has.
+/// The totals of a location that has no faults.
 pub struct Intact {
     /// The number of backups. `None` for an archive.
     pub backups: Option<usize>,

@@ -54,7 +54,7 @@ pub enum Failure {
     /// A file or stream could not be read or written.
     #[error("{what}")]
     File {
-        /// What failed.
+        /// The message, without the cause.
         what: String,
         /// The cause.
         source: io::Error,

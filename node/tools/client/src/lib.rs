@@ -1,4 +1,4 @@
-//! What the commands share with the libraries for backups and imports: requests to a node, the terminal, and failures.
+//! Requests to a node, terminal output and failures, for the commands and for the libraries of backups and imports.
 //! This crate must not know any command.
 
 pub mod client;

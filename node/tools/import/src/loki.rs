@@ -27,7 +27,7 @@ pub use self::reader::{DAY, SECOND, Span};
 use self::reader::{Reader, Server, show_time};
 use self::state::{Progress, StateFile};
 
-/// What to copy, and how.
+/// The source, the target and the range of an import.
 pub struct Plan<'a> {
     /// The source.
     pub connection: &'a Connection,

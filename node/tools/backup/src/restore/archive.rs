@@ -24,7 +24,7 @@ pub struct Archiving {
     is_in_place: bool,
 }
 
-/// What the user wants from a restore.
+/// The options of a restore that decide about the archive.
 #[derive(Clone, Copy, Debug)]
 pub struct Intent {
     /// Whether it is a test, which only reads the archive.

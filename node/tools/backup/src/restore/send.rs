@@ -30,7 +30,7 @@ pub struct Sending<'a> {
     pub tenants: &'a [String],
     /// The hours that the mesh keeps.
     pub keeping: &'a BTreeMap<Class, Keeping>,
-    /// What happens to the archive at the end.
+    /// The decision about the archive, which applies when all objects are sent.
     pub archiving: &'a Archiving,
 }
 
