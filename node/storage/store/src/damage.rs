@@ -5,14 +5,13 @@ mod files;
 mod forged;
 mod search;
 
-use logmesh_base::segment::{ExtentId, SegmentId, Window};
+use logmesh_base::segment::{ExtentId, SegmentId};
 use rocksdb::WriteBatch;
 
 pub use self::forged::Forged;
 pub use self::search::{Form, search};
 use crate::error::{ReadError, SealError, WriteError};
 use crate::extent::pieces;
-use crate::held::Held;
 use crate::keys::{CONVERTED, Family, batch_key, extent_key};
 use crate::object::ExtentCopy;
 use crate::seal::{Change, Expected};
@@ -67,25 +66,4 @@ pub fn plant(store: &Store, extent: &ExtentCopy) -> Result<(), SealError> {
     db.write(batch)?;
     let change = Change { id: extent.id, entries: extent.ledger.clone(), expected: Expected::Anything };
     change.write(db, &extent.open().map_err(SealError::encoding)?).map(drop)
-}
-
-/// Copies the extents of a segment to an earlier window, which fills a store much faster than pushes. Only the headers of
-/// the copies are valid: their blocks still have the original times.
-pub fn copy_back(store: &Store, segment: &SegmentId, hours: u32) -> Result<(), SealError> {
-    let (db, nanos) = (store.db(), i64::from(hours) * 3_600_000_000_000);
-    let held = db.view().held(segment)?;
-    for held in held {
-        let Held::Extent(id, entries) = held else { continue };
-        let sealed = db.view().sealed(&id)?.changed(|header| {
-            header.id.segment.window = Window(segment.window.0 - hours);
-            (header.first, header.last) = (header.first - nanos, header.last - nanos);
-            for block in &mut header.blocks {
-                (block.first, block.last) = (block.first - nanos, block.last - nanos);
-                let spans = block.spans.iter_mut();
-                spans.for_each(|span| (span.first, span.last) = (span.first - nanos, span.last - nanos));
-            }
-        });
-        Change { id: sealed.header.id, entries, expected: Expected::Anything }.write(db, &sealed)?;
-    }
-    Ok(())
 }

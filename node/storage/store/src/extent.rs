@@ -101,7 +101,7 @@ impl Sealed {
     }
 
     /// Returns the extent with a changed header.
-    #[cfg(any(test, feature = "damage"))]
+    #[cfg(test)]
     pub(crate) fn changed(mut self, change: impl FnOnce(&mut Header)) -> Self {
         change(&mut self.header);
         let stored = Encoder::new().and_then(|mut encoder| self.header.encode(&mut encoder));
