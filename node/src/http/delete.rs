@@ -103,7 +103,7 @@ fn read_text(app: &App, caller: &Caller, params: &Params, text: &str) -> Result<
         return Err(bad(format!("longer than the maximum of {TEXT_BYTES_MAX} bytes; delete a part of it")));
     }
     let any_case = app.mesh.level().has(Feature::TextsInAnyCase);
-    let query = Texts::conceal_for(text, any_case).map_err(bad)?;
+    let query = Texts::conceal(text, any_case).map_err(bad)?;
     Ok((query, LogExpr { stages: vec![Texts::filter(text, any_case)], ..all_streams() }))
 }
 

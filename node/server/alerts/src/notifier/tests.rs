@@ -186,7 +186,7 @@ async fn an_erasure_reaches_the_alerts_and_samples_that_wait() {
     assert_eq!(node.record(2, FAILED), "hook: quoting hunter2 other, p: 2 s2 -s1");
 
     let mut table = DeletionTable::new();
-    table.merge([r#"{app="a"}"#.to_owned(), Texts::conceal("hunter2").unwrap()].map(|query| {
+    table.merge([r#"{app="a"}"#.to_owned(), Texts::conceal("hunter2", true).unwrap()].map(|query| {
         let (tenant, node, end) = ("default".to_owned(), NodeId::from_bytes([1; 32]), time(2));
         Deletion { tenant, query, start: time(0), end, created: end, node, is_cancelled: false }.erasure()
     }));

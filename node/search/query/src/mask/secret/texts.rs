@@ -25,13 +25,8 @@ pub struct Texts {
 }
 
 impl Texts {
-    /// Returns the query of the deletion of a text, or why it has none.
-    pub fn conceal(text: &str) -> Result<String, String> {
-        Self::conceal_for(text, true)
-    }
-
-    /// Like [`Texts::conceal`], but finds other cases only with `any_case`, which release 0.3.0 cannot apply.
-    pub fn conceal_for(text: &str, any_case: bool) -> Result<String, String> {
+    /// Returns the query of the deletion of a text, or why it has none. Release 0.3.0 cannot apply one with `any_case`.
+    pub fn conceal(text: &str, any_case: bool) -> Result<String, String> {
         // Blanking never makes a record longer. A shorter text would also occur by chance.
         let cases = |letter: char| letter.to_lowercase().chain(letter.to_uppercase()).chain([letter]);
         if text.chars().filter_map(|letter| cases(letter).map(char::len_utf8).min()).sum::<usize>() < Self::BLANK.len()
@@ -214,12 +209,12 @@ mod tests {
             ("Correct Horse9", r#"query="{} |* \"Correct\" |* \"Horse9\"""#, "******"),
             ("******", "a ******", "******"),
         ] {
-            let query = Texts::conceal(text).unwrap();
+            let query = Texts::conceal(text, true).unwrap();
             let (texts, mut blanked) = (Texts::read(&query).unwrap(), before.to_owned());
             assert_eq!((texts.blank(&mut blanked), blanked.as_str()), (before != after, after));
             assert!(!query.contains(text) && !texts.blank(&mut blanked), "{text}");
         }
-        assert!(Texts::conceal("short").is_err());
+        assert!(Texts::conceal("short", true).is_err());
     }
 
     #[test]
@@ -235,7 +230,7 @@ mod tests {
             ("München", "M%FCnchen", false),
             (r"C:\newü", r"C:\new\u00fc", false),
         ] {
-            let query = Texts::conceal_for(text, false).unwrap().replace(LAYERED, "");
+            let query = Texts::conceal(text, false).unwrap().replace(LAYERED, "");
             let covers = |query: &str| Texts::read(query).unwrap().are_in(line);
             assert_eq!((covers(&query), covers(query.strip_suffix(DECODED).unwrap())), (true, was_covered), "{line}");
         }
@@ -244,7 +239,7 @@ mod tests {
     #[test]
     fn only_new_deletions_ignore_the_case() {
         for any_case in [false, true] {
-            let texts = Texts::read(&Texts::conceal_for("Hunter2", any_case).unwrap()).unwrap();
+            let texts = Texts::read(&Texts::conceal("Hunter2", any_case).unwrap()).unwrap();
             assert_eq!(["Hunter2", "hunter2", "HUNTER2"].map(|line| texts.are_in(line)), [true, any_case, any_case]);
         }
     }
@@ -254,7 +249,7 @@ mod tests {
         for (text, line) in
             [("key=Xq7s", "\x1b[2mkey\x1b[0m=Xq7s"), ("key=a b", r"key\u001b[m=a+b"), ("one\ntwo", "one#012two")]
         {
-            let new = Texts::conceal_for(text, false).unwrap();
+            let new = Texts::conceal(text, false).unwrap();
             for (query, covers) in [(new.replace(LAYERED, ""), false), (new, true)] {
                 assert_eq!(
                     [Texts::read(&query).unwrap().are_in(line), Texts::reads_layers(&query)],
@@ -282,7 +277,7 @@ mod tests {
         ];
         let mut found = 0;
         for text in ["ann+shop@example.org", "p@ss \"w/rd\"", r"C:\temp\Jürgen", "100%41 🔥 секрет"] {
-            let texts = Texts::read(&Texts::conceal(text).unwrap()).unwrap();
+            let texts = Texts::read(&Texts::conceal(text, true).unwrap()).unwrap();
             let alternatives = vec![LinePattern::Text(format!("*{text}*"))];
             let search = LineTest::new(&LineFilter { op: LineOp::Words, alternatives }).unwrap();
             let encode = |lines: Vec<String>| Vec::from_iter(lines.iter().flat_map(|it| encoders.map(|by| by(it))));
