@@ -27,7 +27,6 @@ use logmesh_runtime::shared_settings::SharedSettings;
 use logmesh_settings::config::Config;
 use logmesh_store::Store;
 use tokio::sync::{Semaphore, oneshot, watch};
-use tokio_util::sync::CancellationToken;
 
 use super::audit::AuditTrail;
 use super::background::Inputs;
@@ -134,8 +133,8 @@ pub(super) fn assemble(components: Components) -> Assembled {
             transfers: Transfers::default(),
         }),
     });
-    let (join, reopen) = (JoinWatcher::of(&app, components.expects_others, join), CancellationToken::new());
-    Assembled { app, stopped, audit, inputs: Inputs { incoming, local, seen: seen_sender, join, reopen } }
+    let inputs = Inputs::new(incoming, local, seen_sender, JoinWatcher::of(&app, components.expects_others, join));
+    Assembled { app, stopped, audit, inputs }
 }
 
 /// Gives the scans of this node their cache and their memory.

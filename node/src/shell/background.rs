@@ -24,6 +24,12 @@ pub(super) struct Inputs {
     pub(super) reopen: CancellationToken,
 }
 
+impl Inputs {
+    pub(super) fn new(incoming: Incoming, local: Local, seen: watch::Sender<Arc<Seen>>, join: JoinWatcher) -> Self {
+        Self { incoming, local, seen, join, reopen: CancellationToken::new() }
+    }
+}
+
 pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     let Inputs { incoming: Incoming { frames, requests }, local, seen, join, reopen } = inputs;
     let jobs = &app.jobs;
