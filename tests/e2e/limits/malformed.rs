@@ -66,6 +66,7 @@ const TABLE: &[(&[&str], &str, u16, &str)] = &[
     (ALL_RANGES, "since=5parsecs", 400, "parameter since: \"5parsecs\" is not a duration"),
     (ALL_RANGES, "since=-1h", 400, "parameter since"),
     (ALL_RANGES, "since=100000000000000000000h", 400, "parameter since"),
+    (ALL_RANGES, "since=100000000h", 400, "query.range_max"),
     (ALL_RANGES, "since=100000h", 400, "query.range_max"),
     (&[INSTANT], "query=vector(1)&time=tomorrow", 400, "parameter time: \"tomorrow\" is not"),
     (&[INSTANT], "query=1&time=NaN", 400, "parameter time"),
