@@ -50,6 +50,7 @@ class Fleet:
     def wait_sealed(self) -> None:
         if not self.nodes:
             time.sleep(FLUSH_SECONDS)
+        # The second pass covers the copies that a node has fetched during the first.
         for node in self.nodes * 2:
             node.settle()
 

@@ -4,6 +4,7 @@ Prints tables. Fails only if an answer is wrong. The systems take turns, and eac
 """
 
 import argparse
+import math
 import os
 import signal
 import subprocess
@@ -252,8 +253,8 @@ def with_first(name: str, times: list[float]) -> Figures:
 
 
 def quantile(values: Iterable[float], share: float) -> float:
-    """Returns the value that this share of the values does not exceed, or 0 if there are none."""
-    ordered = sorted(values) or [0]
+    """Returns the value that this share of the values does not exceed, or NaN if there are none."""
+    ordered = sorted(values) or [math.nan]
     return ordered[min(int(len(ordered) * share), len(ordered) - 1)]
 
 

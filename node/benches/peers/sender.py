@@ -67,10 +67,10 @@ class Load:
             with ExitStack() as stack:
                 connections = [stack.enter_context(Connection(server)) for server in servers]
                 while (push := next(numbers)) < self.pushes:
+                    if time.perf_counter() > begun + self.seconds + grace_seconds:
+                        return
                     due = begun + self.seconds * push / self.pushes
                     time.sleep(max(0, due - time.perf_counter()))
-                    if time.perf_counter() > begun + self.seconds + grace_seconds and time.perf_counter() > due + 1:
-                        return
                     target = hash((push,)) >> 20 if self.is_balanced else push % self.streams
                     body, sent = self.body(push, start, lines), time.perf_counter()
                     is_stored = connections[target % len(connections)].post(body)
