@@ -129,7 +129,7 @@ async fn supervise(mut node: Running, stop: impl Future<Output = ()>) -> Result<
     }
     node.end().await;
     if matches!(stopped, Ok(Ok(true))) && app.intake.held().is_none_or(|held| !*held.has_records.borrow()) {
-        open::note_handed_over(&app.config.own.data);
+        original::note_clean_stop(&app.config.own.data);
     }
     if !app.lifecycle.draining.is_cancelled() {
         // Notices a signal that has arrived during the stop.

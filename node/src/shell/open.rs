@@ -1,6 +1,6 @@
 //! Opens the data directory, and reads what the last run saved.
 
-use std::fs::{DirBuilder, File, Permissions};
+use std::fs::{DirBuilder, Permissions};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
@@ -17,9 +17,9 @@ use logmesh_settings::config::Config;
 use logmesh_store::{Settings as StoreSettings, Store};
 use tracing::info;
 
-use super::RunError;
 use super::contacts::Contacts;
 use super::remembered::{self, STATE_KEY, VITAL_PREFIXES};
+use super::{RunError, original};
 
 /// The store, the identity, and what the last run saved: its state, its contacts and changed mesh-wide settings.
 pub(super) type Opened = (Store, Identity, Recovered, Contacts, Vec<u8>);
@@ -33,10 +33,7 @@ pub(super) fn open(config: &Config, settings: StoreSettings) -> Result<Opened, R
     let has_run = data.join(KEY_FILE).exists();
     note_loss(config, &store, &found)?;
     let identity = Identity::load_or_create(&data.join(KEY_FILE))?;
-    if data.join(HANDED_OVER_FILE).exists() {
-        let removed = std::fs::remove_file(data.join(HANDED_OVER_FILE)).and_then(|()| File::open(data)?.sync_all());
-        removed.map_err(|source| RunError::Data { path: data.to_owned(), source })?;
-    }
+    original::forget_clean_stop(data).map_err(|source| RunError::Data { path: data.to_owned(), source })?;
     let remembered = remembered::read(&store, data)?;
     let contacts = Contacts::read(&store).map_err(|error| RunError::Read(error.to_string()))?;
     let segments = found.segments.iter().map(|segment| RecoveredSegment {
@@ -68,24 +65,17 @@ pub(super) fn open(config: &Config, settings: StoreSettings) -> Result<Opened, R
     Ok((store, identity, recovered, contacts, settings.unwrap_or_default()))
 }
 
-/// Notes that other nodes have confirmed all records of the store, so that it may be replaced before the next start.
-pub(super) fn note_handed_over(data: &Path) {
-    if let Err(error) = File::create(data.join(HANDED_OVER_FILE)) {
-        tracing::warn!(%error, "cannot note the clean stop in the data directory");
-    }
-}
-
 /// Replaces the saved state after a loss, because it claims that the node has everything that it wrote earlier. A new store gets
 /// a state before the node gets its key, so a key beside a store without a state shows that the store was lost.
 fn note_loss(config: &Config, store: &Store, found: &logmesh_store::Recovered) -> Result<(), RunError> {
-    let (saved, has) = (store.setting(STATE_KEY), |name| config.own.data.join(name).exists());
+    let (saved, data) = (store.setting(STATE_KEY), &config.own.data);
     let is_unlisted = match found.has_lost_data {
         true => !found.is_witnessed || Held::is_witnessed(store),
         // Members notice the new store of a forwarder.
         false if matches!(saved, Ok(None)) => !config.is_forwarder(),
         false => return Ok(()),
     };
-    let is_unknown = is_unlisted && has(KEY_FILE) && !has(HANDED_OVER_FILE);
+    let is_unknown = is_unlisted && data.join(KEY_FILE).exists() && !original::has_stopped_cleanly(data);
     if is_unknown {
         tracing::warn!("{EMPTIED}");
     }
@@ -135,8 +125,6 @@ fn extent_of(segment: SegmentId, seqs: std::ops::Range<u32>) -> ExtentId {
 
 /// The name of the file in the data directory that holds the node's identity.
 pub(super) const KEY_FILE: &str = "node.key";
-/// Exists from a clean stop until the next start.
-const HANDED_OVER_FILE: &str = "node.stopped";
 
 #[cfg(test)]
 mod tests {

@@ -1,9 +1,10 @@
-//! Keeps a copy of a data directory from running beside its original.
+//! Remembers where the last run was and how it ended. Keeps a copy of a data directory from running beside its original.
 //!
 //! Peers take the later start for the node, so a copy would answer for records that only the original has. A node
 //! therefore asks its last address before it shows itself. Gossip finds the copies that this misses.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -32,6 +33,29 @@ pub(super) fn note_address(data: &Path, node: NodeId, address: SocketAddr) {
     write(&data.join(ADDRESS_FILE), node, address);
 }
 
+/// Notes that other nodes have confirmed all records of the store, so that it may be replaced before the next start. The note
+/// follows the address, because a start of release 0.3.0 then rewrites the file, and so ends the note too.
+pub(super) fn note_clean_stop(data: &Path) {
+    let file = File::options().append(true).open(data.join(ADDRESS_FILE));
+    if let Err(error) = file.and_then(|mut file| file.write_all(CLEAN_STOP.as_bytes())) {
+        warn!(%error, "cannot note the clean stop in the data directory");
+    }
+}
+
+pub(super) fn has_stopped_cleanly(data: &Path) -> bool {
+    fs::read_to_string(data.join(ADDRESS_FILE)).is_ok_and(|text| text.ends_with(CLEAN_STOP))
+}
+
+/// Removes the note of a clean stop durably.
+pub(super) fn forget_clean_stop(data: &Path) -> io::Result<()> {
+    if !has_stopped_cleanly(data) {
+        return Ok(());
+    }
+    let file = File::options().write(true).open(data.join(ADDRESS_FILE))?;
+    file.set_len(file.metadata()?.len() - CLEAN_STOP.len() as u64)?;
+    file.sync_all()
+}
+
 /// Saves that the original runs at `address`. Otherwise, the copy would take its place during its next restart.
 pub(super) fn note_copy(data: &Path, node: NodeId, address: SocketAddr) -> RunError {
     write(&data.join(VERDICT_FILE), node, address);
@@ -56,4 +80,5 @@ fn write(file: &Path, node: NodeId, address: SocketAddr) {
 }
 
 const ADDRESS_FILE: &str = "node.address";
+const CLEAN_STOP: &str = "stopped\n";
 const VERDICT_FILE: &str = "node.copied";

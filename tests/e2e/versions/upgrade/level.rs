@@ -109,6 +109,21 @@ fn a_node_that_joins_the_previous_release_takes_its_level_and_can_go_back() {
     find_all(&mesh.client(1), KEPT).assert_has(pushed.iter().map(|record| record.line.as_str()));
 }
 
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
+fn a_clean_stop_excuses_no_store_that_is_lost_after_the_way_back() {
+    let (previous, _turn) = (release_binary(PREVIOUS), Weight::Light.turn());
+    let mut mesh = Mesh::start_release(2, &previous, &[]);
+    restart_as(&mut mesh, 1, None);
+    restart_as(&mut mesh, 1, Some(previous));
+    let node = &mut mesh.nodes[1];
+    node.kill9();
+    std::fs::remove_dir_all(node.plan.data.join("store")).expect("the store exists");
+    node.plan.binary = None;
+    node.restart();
+    assert!(node.client().run_expecting(1, "status --check").contains("has lost its store"));
+}
+
 /// Tells whether a node of either release still works with the previous one.
 pub(super) fn knows_previous_level(node: &Node) -> bool {
     ["3-7", "7-8"].map(Value::from).contains(&node.client().json("/logmesh/v1/status")["message_versions"])
