@@ -102,9 +102,9 @@ fn read_text(app: &App, caller: &Caller, params: &Params, text: &str) -> Result<
     if text.len() > TEXT_BYTES_MAX {
         return Err(bad(format!("longer than the maximum of {TEXT_BYTES_MAX} bytes; delete a part of it")));
     }
-    let any_case = app.mesh.level().has(Feature::TextsInAnyCase);
-    let query = Texts::conceal(text, any_case).map_err(bad)?;
-    Ok((query, LogExpr { stages: vec![Texts::filter(text, any_case)], ..all_streams() }))
+    let any_form = app.mesh.level().has(Feature::TextsInAnyForm);
+    let query = Texts::conceal(text, any_form).map_err(bad)?;
+    Ok((query, LogExpr { stages: vec![Texts::filter(text, any_form)], ..all_streams() }))
 }
 
 /// Returns a query whose line filters also see labels and metadata. It returns the lines as they are.

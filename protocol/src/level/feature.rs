@@ -9,8 +9,8 @@ pub enum Feature {
     TypedOptions,
     /// All nodes match selectors against the labels that have become metadata.
     MovedLabels,
-    /// The deletion of a text covers it in any case.
-    TextsInAnyCase,
+    /// The deletion of a text covers it in any case, and in the bytes that a node has stored in Base64.
+    TextsInAnyForm,
 }
 
 impl Feature {
@@ -18,7 +18,7 @@ impl Feature {
         match self {
             Self::TypedOptions => "this option of queries",
             Self::MovedLabels => "the complete search for labels that a limit has turned into metadata",
-            Self::TextsInAnyCase => "deleting a text in any case",
+            Self::TextsInAnyForm => "deleting a text in another case or in Base64",
         }
     }
 }

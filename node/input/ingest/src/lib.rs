@@ -15,6 +15,7 @@ pub mod cloudevents;
 mod collector;
 mod cut;
 pub mod elasticsearch;
+pub mod encoded;
 mod entries;
 mod fit;
 pub mod forward;

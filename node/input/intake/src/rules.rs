@@ -3,7 +3,6 @@
 
 mod cells;
 mod condition;
-mod encoded;
 mod forwarded;
 pub mod idle;
 mod password;

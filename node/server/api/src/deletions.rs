@@ -96,7 +96,7 @@ pub struct RequestProgress {
     pub secret: bool,
     /// Whether it deletes a text wherever that is, instead of the entries of a query.
     pub text: bool,
-    /// Whether it also deletes this text where it is written in another case.
+    /// Whether it also deletes this text where it is written in another case, and in the bytes that a node has stored in Base64.
     pub any_case: bool,
     /// The stage.
     pub stage: ErasureStage,

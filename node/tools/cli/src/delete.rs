@@ -16,6 +16,7 @@ use logmesh_api::deletions::{
 use logmesh_api::status::{Member, MemberState};
 use logmesh_ingest::text::{read_all, read_line};
 use logmesh_logql::{Expr, parse};
+use logmesh_protocol::level::{Feature, FeatureOff};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde::Deserialize;
 
@@ -149,8 +150,8 @@ impl Delete {
             return Ok(if self.dry_run { Exit::Done } else { Exit::Failed });
         }
         let made = self.submit(node, logql, &range)?;
-        if made.text && !made.any_case && logql.to_lowercase() != logql.to_uppercase() {
-            warn(ONE_CASE);
+        if made.text && !made.any_case {
+            warn(&format!("{}. Delete the text again then", FeatureOff(Feature::TextsInAnyForm)));
             return Ok(if self.now { Exit::Incomplete } else { done });
         }
         Ok(done)
@@ -457,12 +458,10 @@ Examples:
   logmesh delete '{app=\"web\"}' --from '2026-11-23 14:00' --to '2026-11-23 16:00'
   # a leaked password, from everywhere at once; type it at the prompt
   logmesh delete --text - --now";
-const ONE_CASE: &str = "the text may stay where it is written in another case. Delete it again when the level of the mesh has risen, one \
-    hour after all members run 0.4.0 or later";
 /// The default of `--since` for a text. It reaches back to 1970.
 const ALWAYS: &str = "36500d";
-const TEXT_NOTICE: &str = "Besides the following entries, this covers those that have the text in an escaped form or lack the label \
-    service_name. Its erasure also blanks the text in the audit trail, alerts, views, dashboards, silences and baselines.";
+const TEXT_NOTICE: &str = "Besides the following entries, this covers those that have the text in an escaped or encoded form, or lack \
+    the label service_name. Its erasure also blanks the text in the audit trail, alerts, views, dashboards, silences and baselines.";
 /// How far back the command looks for older entries. By default, a query can cover ten years.
 const OLDER_DAYS_MAX: u64 = 3_600;
 /// The times that count as ahead, up to the greatest `limits.future_max`.

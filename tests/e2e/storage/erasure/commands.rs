@@ -80,6 +80,20 @@ fn a_text_is_erased_in_any_case() {
 }
 
 #[test]
+fn a_text_is_erased_from_bytes_that_the_node_has_stored_in_base64() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let client = mesh.client(0);
+    for (id, body) in [("1", &b"\xff\0\0user=ann password=hunter2 end"[..]), ("2", b"\xff\0\0harmless!")] {
+        assert_eq!(client.post("/cloudevents", &[("ce-id", id), ("ce-type", "log")], body).unwrap().status, 200);
+    }
+    client.run("delete --text hunter2 --now --yes");
+    wait_status(&mesh.nodes[0], is_erased);
+    assert_eq!(Vec::from_iter(find_all(&client, "{service_name=~`.+`}").lines.into_keys()), ["/wAAaGFybWxlc3Mh"]);
+    assert!(search(mesh.directory(), "aHVudGVyMiBl").is_empty());
+}
+
+#[test]
 fn a_deletion_has_the_range_of_the_same_query() {
     let _turn = Weight::Light.turn();
     let (mesh, from) = (Mesh::start(1, &[]), now_nanos() - HOUR_NANOS);

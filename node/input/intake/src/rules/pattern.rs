@@ -4,6 +4,7 @@ use std::fmt;
 use std::ops::Range;
 
 use clap::ValueEnum;
+use logmesh_ingest::encoded;
 use logmesh_ingest::members::{self, Kind};
 use logmesh_protocol::reading::Layers;
 use regex::{Regex, RegexBuilder};
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::password::{NAME_PARTS, redacting};
 use super::seams::{Seam, around_marks};
-use super::{encoded, unfinished};
+use super::unfinished;
 
 /// A built-in pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]

@@ -73,7 +73,7 @@ fn state(progress: &RequestProgress, is_clean: bool) -> String {
             let is_one_host = crate::scope::is_one_host();
             let exceptions = [
                 (is_one_host, " on this host only"),
-                (progress.text && !progress.any_case, ", but not in another case"),
+                (progress.text && !progress.any_case, ", but not in another case or in Base64"),
                 (!progress.secret, ", but its query stays"),
                 (!is_one_host && !is_clean, "; see below"),
             ];

@@ -3,6 +3,7 @@
 use std::cell::LazyCell;
 
 use data_encoding::HEXLOWER;
+use logmesh_ingest::encoded;
 use logmesh_logql::{LineFilter, LineOp, LinePattern, Stage};
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::reading::{Layers, without_colours};
@@ -20,13 +21,16 @@ pub struct Texts {
     decoded: Vec<(Salt, Hashed)>,
     /// Those of `decoded` that are also found in all [`Layers`].
     layered: Vec<(Salt, Hashed)>,
+    /// Those of `layered` that are also found in the bytes that a node has [`encoded`].
+    encoded: Vec<(Salt, Hashed)>,
     /// The texts of deletions without [`DECODED`]. They are found in quotes, and in one URL around these.
     quoted: Vec<(Salt, Hashed)>,
 }
 
 impl Texts {
-    /// Returns the query of the deletion of a text, or why it has none. Release 0.3.0 cannot apply one with `any_case`.
-    pub fn conceal(text: &str, any_case: bool) -> Result<String, String> {
+    /// Returns the query of the deletion of a text, or why it has none. With `any_form`, it covers the text in any case, and in
+    /// the bytes that a node has encoded. Release 0.3.0 cannot apply such a deletion.
+    pub fn conceal(text: &str, any_form: bool) -> Result<String, String> {
         // Blanking never makes a record longer. A shorter text would also occur by chance.
         let cases = |letter: char| letter.to_lowercase().chain(letter.to_uppercase()).chain([letter]);
         if text.chars().filter_map(|letter| cases(letter).map(char::len_utf8).min()).sum::<usize>() < Self::BLANK.len()
@@ -34,11 +38,8 @@ impl Texts {
             return Err(format!("it must have at least {} bytes; select shorter ones with a query", Self::BLANK.len()));
         }
         let salt: Salt = rand::random();
-        Ok(format!(
-            "{PREFIX}{} {}{DECODED}{LAYERED}",
-            HEXLOWER.encode(&salt),
-            Hashed::of(&salt, text, any_case).token()
-        ))
+        let (token, encoded) = (Hashed::of(&salt, text, any_form).token(), if any_form { ENCODED } else { "" });
+        Ok(format!("{PREFIX}{} {token}{DECODED}{LAYERED}{encoded}", HEXLOWER.encode(&salt)))
     }
 
     /// Returns the filter for the lines that have the plain text.
@@ -69,24 +70,26 @@ impl Texts {
 
     /// Returns whether the deletion of a text with this query also finds it where colours or the escapes of rsyslog divide it.
     pub fn reads_layers(query: &str) -> bool {
-        query.ends_with(LAYERED)
+        query.trim_end_matches(ENCODED).ends_with(LAYERED)
     }
 
     /// Parses the result of [`Texts::conceal`].
     pub(crate) fn read(query: &str) -> Option<Self> {
-        let unmarked = query.trim_end_matches(LAYERED).strip_suffix(DECODED);
+        let unmarked = query.trim_end_matches(ENCODED).trim_end_matches(LAYERED).strip_suffix(DECODED);
         let (salt, token) = unmarked.unwrap_or(query).strip_prefix(PREFIX)?.split_once(' ')?;
         let salt = HEXLOWER.decode(salt.as_bytes()).ok()?.try_into().ok()?;
         let mut texts = Self::default();
         let kind = if unmarked.is_some() { &mut texts.decoded } else { &mut texts.quoted };
         kind.push((salt, Hashed::parse(token.strip_prefix(OPEN)?.strip_suffix(CLOSE)?)?));
         texts.layered.extend(texts.decoded.iter().filter(|_| Self::reads_layers(query)));
+        texts.encoded.extend(texts.layered.iter().filter(|_| query.ends_with(ENCODED)));
         Some(texts)
     }
 
     pub(in crate::mask) fn add(&mut self, others: &Self) {
         self.decoded.extend(&others.decoded);
         self.layered.extend(&others.layered);
+        self.encoded.extend(&others.encoded);
         self.quoted.extend(&others.quoted);
     }
 
@@ -101,18 +104,15 @@ impl Texts {
         let is_in_url = || without_url_escapes(bytes, b' ').is_some_and(|url| self.are_quoted_in(&url, QUOTES_MAX));
         !self.decoded.is_empty() && any_decoding(bytes, |form| has_any(&self.decoded, form))
             || !self.quoted.is_empty() && (self.are_quoted_in(bytes, QUOTES_MAX) || is_in_url())
-            || !self.layered.is_empty() && self.are_in_layers(bytes)
+            || !self.layered.is_empty() && has_any_in_layers(&self.layered, bytes)
+            || !self.encoded.is_empty() && self.are_encoded_in(bytes)
     }
 
-    fn are_in_layers(&self, bytes: &[u8]) -> bool {
-        let mut layers = Layers::new(bytes);
-        if layers.peel_colours() {
-            let forms = [layers.text().into(), without_colours(bytes)];
-            if forms.iter().any(|plain| any_decoding(plain, |form| has_any(&self.layered, form))) {
-                return true;
-            }
-        }
-        std::iter::from_fn(|| layers.peel().then(|| has_any(&self.layered, layers.text()))).any(|is_found| is_found)
+    fn are_encoded_in(&self, bytes: &[u8]) -> bool {
+        let has = |inner: &[u8]| {
+            any_decoding(inner, |form| has_any(&self.encoded, form)) || has_any_in_layers(&self.encoded, inner)
+        };
+        str::from_utf8(bytes).is_ok_and(|text| encoded::any_bytes(text, has))
     }
 
     pub(crate) fn are_in_labels(&self, labels: &Labels) -> bool {
@@ -169,6 +169,18 @@ impl Texts {
     pub const BLANK: &str = "******";
 }
 
+/// Returns whether one of the [`Layers`] below `bytes` has one of the texts.
+fn has_any_in_layers(texts: &[(Salt, Hashed)], bytes: &[u8]) -> bool {
+    let mut layers = Layers::new(bytes);
+    if layers.peel_colours() {
+        let forms = [layers.text().into(), without_colours(bytes)];
+        if forms.iter().any(|plain| any_decoding(plain, |form| has_any(texts, form))) {
+            return true;
+        }
+    }
+    std::iter::from_fn(|| layers.peel().then(|| has_any(texts, layers.text()))).any(|is_found| is_found)
+}
+
 /// Returns whether `bytes` have one of the texts, perhaps as the words of a search.
 fn has_any(texts: &[(Salt, Hashed)], bytes: &[u8]) -> bool {
     let has = |bytes: &[u8]| {
@@ -185,6 +197,8 @@ const PREFIX: &str = "secret:text ";
 const DECODED: &str = " decoded";
 /// Follows [`DECODED`] in a deletion that also reads through colours and the escapes of rsyslog. Release 0.2.0 cannot read it.
 const LAYERED: &str = " layered";
+/// Follows [`LAYERED`] in a deletion that also reads the bytes that a node has encoded. Release 0.3.0 cannot read it.
+const ENCODED: &str = " encoded";
 /// Replaces each space in the query of a search for several words.
 const BETWEEN_WORDS: &str = r#"" |* ""#;
 /// Maximum levels of quotes, as in a regular expression in a query in JSON in the audit trail.
@@ -242,6 +256,24 @@ mod tests {
             let texts = Texts::read(&Texts::conceal("Hunter2", any_case).unwrap()).unwrap();
             assert_eq!(["Hunter2", "hunter2", "HUNTER2"].map(|line| texts.are_in(line)), [true, any_case, any_case]);
         }
+    }
+
+    #[test]
+    fn only_new_deletions_read_encoded_bytes() {
+        let query = Texts::conceal("Hunter2", true).unwrap();
+        let stored = [query.replace(ENCODED, ""), Texts::conceal("hunter2", false).unwrap()];
+        // "user=ann password=hunter2 end", the text alone between bytes that are no text, and in an extension of MessagePack.
+        for (line, is_covered) in [
+            ("dXNlcj1hbm4gcGFzc3dvcmQ9aHVudGVyMiBlbmQ=", true),
+            (r#"{"a":["/wBodW50ZXIyAA=="]}"#, true),
+            (r#"{"a":"[\"/wBodW50ZXIyAA==\"]"}"#, true),
+            ("d70168756e7465723221", true),
+            ("dXNlcj1hbm4gcGFzc3dvcmQ9", false),
+        ] {
+            assert_eq!(Texts::read(&query).unwrap().are_in(line), is_covered, "{line}");
+            assert!(stored.iter().all(|query| !Texts::read(query).unwrap().are_in(line)), "{line}");
+        }
+        assert!(Texts::reads_layers(&query));
     }
 
     #[test]

@@ -1,28 +1,27 @@
-//! Finds the text in values that a decoder has encoded before the rules see them: bytes in Base64, and the parts of MessagePack that
+//! Finds the text in values that a decoder has encoded before rules and deletions see them: bytes in Base64, and the parts of MessagePack that
 //! JSON cannot express in hexadecimal. No mark tells these from other values, so each value of such a form is read.
 
 use std::ops::Range;
 
 use data_encoding::{BASE64_NOPAD, HEXLOWER};
-use logmesh_ingest::CUT_MARK;
+
+use crate::CUT_MARK;
+
+/// The bytes that a part of a value stands for.
+struct Decoded {
+    bytes: Vec<u8>,
+    /// The place of the first digit in the value.
+    start: usize,
+    /// Number of bytes in a group.
+    group_bytes: usize,
+    /// Number of digits in a group.
+    group_digits: usize,
+}
 
 /// Passes each text in `value` to `find`, and returns the parts of `value` that have what it has found.
-pub(super) fn secrets(value: &str, mut find: impl FnMut(&str) -> Vec<Range<usize>>) -> Vec<Range<usize>> {
-    let digits = value.trim_end_matches('=');
-    let length = digits.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"+/".contains(byte)).count();
-    let parts = match digits[length..].strip_prefix(CUT_MARK) {
-        // The digits after a cut can begin anywhere in a group.
-        Some(rest) => {
-            Vec::from_iter((0..4).map(|at| (digits.len() - rest.len() + at, digits.len())).chain([(0, length)]))
-        }
-        None if length == digits.len() && value.len() >= DIGITS_MIN && value.len().is_multiple_of(2) => {
-            vec![(0, length)]
-        }
-        None => return Vec::new(),
-    };
+pub fn secrets(value: &str, mut find: impl FnMut(&str) -> Vec<Range<usize>>) -> Vec<Range<usize>> {
     let mut secrets = Vec::new();
-    for (start, end) in parts {
-        let Some((bytes, [group_bytes, group_digits])) = value.get(start..end).and_then(decode) else { continue };
+    for Decoded { bytes, start, group_bytes, group_digits } in decodings(value) {
         for text in texts(&bytes) {
             let offset = bytes.subslice_range(text.as_bytes()).expect("the text is a part of the bytes").start;
             secrets.extend(find(text).into_iter().map(|secret| {
@@ -35,6 +34,31 @@ pub(super) fn secrets(value: &str, mut find: impl FnMut(&str) -> Vec<Range<usize
         }
     }
     secrets
+}
+
+/// Tells whether the bytes that a text or one of its strings stands for pass a test. Stored deletions rely on this, so its
+/// result must not change.
+pub fn any_bytes(text: &str, test: impl Fn(&[u8]) -> bool) -> bool {
+    text.split(['"', '\\']).flat_map(decodings).any(|decoded| test(&decoded.bytes))
+}
+
+fn decodings(value: &str) -> impl Iterator<Item = Decoded> {
+    let digits = value.trim_end_matches('=');
+    let length = digits.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"+/".contains(byte)).count();
+    let parts = match digits[length..].strip_prefix(CUT_MARK) {
+        // The digits after a cut can begin anywhere in a group.
+        Some(rest) => {
+            Vec::from_iter((0..4).map(|at| (digits.len() - rest.len() + at, digits.len())).chain([(0, length)]))
+        }
+        None if length == digits.len() && value.len() >= DIGITS_MIN && value.len().is_multiple_of(2) => {
+            vec![(0, length)]
+        }
+        None => Vec::new(),
+    };
+    parts.into_iter().filter_map(move |(start, end)| {
+        let (bytes, [group_bytes, group_digits]) = decode(value.get(start..end)?)?;
+        Some(Decoded { bytes, start, group_bytes, group_digits })
+    })
 }
 
 /// Returns the bytes, and how many of them take how many digits. Hexadecimal ids are neither Base64 nor a map, a list or an extension.
