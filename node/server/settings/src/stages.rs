@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use logmesh_collect::{MatchAction, MatchStage, Pipeline, Stage, Staged, UNKNOWN_LABELS};
+use logmesh_protocol::reading::Layers;
 use logmesh_template::regexes::translate_regex;
 use regex::Regex;
 
@@ -210,6 +211,11 @@ fn regex(expression: &str) -> Result<Regex, String> {
     Regex::new(&translated).map_err(|error| format!("invalid expression {expression:?}: {}", reason(error)))
 }
 
+/// Tells whether a text passes a test as it stands, or with its invalid bytes as Latin-1.
+fn in_any_reading(text: &str, test: impl Fn(&str) -> bool) -> bool {
+    test(text) || Layers::of_latin1(text).is_some_and(|latin1| test(latin1.as_str()))
+}
+
 /// Returns the pairs of a map in which an empty value stands for its key.
 fn with_defaults(names: &Labels) -> Vec<(String, String)> {
     names.iter().map(|(name, value)| (name.clone(), if value.is_empty() { name } else { value }.clone())).collect()
@@ -223,3 +229,44 @@ fn label_names(labels: &Labels) -> Result<&Labels, String> {
 pub const METADATA_PREFIX: &str = "__metadata_";
 /// Labels that begin with this are removed after the last stage.
 const TEMPORARY_PREFIX: &str = "__";
+
+#[cfg(test)]
+mod tests {
+    use logmesh_protocol::time::Timestamp;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Returns the line after a stage, or `None` if the stage drops it.
+    fn run(stage: Value, line: &str) -> Option<String> {
+        let (mut pipeline, mut line) = (compile(&[serde_json::from_value(stage).unwrap()]).unwrap(), line.to_owned());
+        let is_kept = pipeline.run(&mut Staged {
+            labels: &mut Arc::new(Labels::from([("a".to_owned(), "b".to_owned())])),
+            metadata: &mut BTreeMap::new(),
+            line: &mut line,
+            time: &mut None,
+            now: Timestamp::default(),
+            is_time_unread: false,
+        });
+        is_kept.then_some(line)
+    }
+
+    #[test]
+    fn stages_read_invalid_bytes_as_latin1() {
+        let replace = |expression: &str| json!({"replace": {"expression": expression, "replace": "#"}});
+        let unless =
+            |filter: &str| json!({"match": {"selector": format!("{{a=`b`}} != `{filter}`"), "action": "drop"}});
+        let line = r"\xe4 pw=gr\xfcn1 contrase\xf1a=b";
+        for (stage, expected) in [
+            (replace(r"pw=([\pL\d]+)"), Some(r"\xe4 pw=# contrase\xf1a=b")),
+            (replace(r"(?:pw|contraseña)=(\S+)"), Some(r"\xe4 pw=# contrase\xf1a=#")),
+            (replace(r"(\\x..)"), Some("# pw=gr#n1 contrase#a=b")),
+            (json!({"drop": {"expression": "contraseña="}}), None),
+            (json!({"drop": {"expression": "grön"}}), Some(line)),
+            (unless("grün"), Some(line)),
+            (unless("grön"), None),
+        ] {
+            assert_eq!(run(stage.clone(), line).as_deref(), expected, "{stage}");
+        }
+    }
+}

@@ -32,6 +32,24 @@ impl<'a> Layers<'a> {
         Self { text: Cow::Borrowed(text), steps: Vec::new() }
     }
 
+    /// Reads the escapes from `\x80` to `\xff`, in which a node keeps bytes that are not UTF-8, as Latin-1. Returns `None` if the
+    /// text has none.
+    pub fn of_latin1(text: &'a str) -> Option<Self> {
+        let read = |text: &[u8], at: usize| match text[at..] {
+            [_, b'x', b'8' | b'9' | b'a'..=b'f', ..] => {
+                escaped_bytes(&text[at..], br"\x").map(|(letter, len)| (Some(letter), len))
+            }
+            _ => None,
+        };
+        let mut layers = Self::new(text.as_bytes());
+        layers.replace([b'\\'; 3], read).then_some(layers)
+    }
+
+    /// Like [`Layers::text`]. Panics unless the original text is UTF-8.
+    pub fn as_str(&self) -> &str {
+        str::from_utf8(&self.text).expect("layers keep a text valid")
+    }
+
     /// Returns the text after the steps so far.
     pub fn text(&self) -> &[u8] {
         &self.text

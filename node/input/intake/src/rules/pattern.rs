@@ -125,9 +125,10 @@ impl Pattern {
         }
     }
 
-    /// Returns whether `text` contains a match as it stands. Stored rules that drop rely on this.
+    /// Returns whether `text` contains a match as it stands, or with its invalid bytes as Latin-1. Stored rules that drop rely on
+    /// this.
     pub(super) fn is_match(&self, text: &str) -> bool {
-        self.find(text, 0).is_some()
+        self.find(text, 0).is_some() || Layers::of_latin1(text).is_some_and(|it| self.find(it.as_str(), 0).is_some())
     }
 
     /// Replaces all secrets that are not empty. Returns `None` if there are none.
@@ -259,7 +260,7 @@ impl Pattern {
     fn secrets(&self, text: &str) -> Vec<Range<usize>> {
         let mut secrets = self.plain_secrets(text);
         // Bytes that were not UTF-8 are escapes by now, which the sender has not written and a rule does not expect.
-        if !self.decodes && !has_escaped_bytes(text) {
+        if !self.decodes && Layers::of_latin1(text).is_none() {
             return secrets;
         }
         let mut layers = Layers::new(text.as_bytes());
@@ -285,7 +286,7 @@ impl Pattern {
 
     /// Returns the places in the original text of the secrets in a decoded one.
     fn secrets_in(&self, layers: &Layers<'_>) -> Vec<Range<usize>> {
-        let secrets = self.plain_secrets(str::from_utf8(layers.text()).expect("layers keep a text valid"));
+        let secrets = self.plain_secrets(layers.as_str());
         secrets.into_iter().filter(|secret| !secret.is_empty()).map(|secret| layers.origin(secret)).collect()
     }
 
@@ -343,11 +344,6 @@ impl Pattern {
                 (found.start() + 1..next).take(4).find(|at| ends_with_escape(&text.as_bytes()[..*at])).unwrap_or(next);
         }
     }
-}
-
-/// Returns whether a text has an escape from `\x80` to `\xff`.
-fn has_escaped_bytes(text: &str) -> bool {
-    text.match_indices('\\').any(|(at, _)| matches!(text.as_bytes()[at..], [_, b'x', b'8' | b'9' | b'a'..=b'f', ..]))
 }
 
 /// Returns the parts of ascending `places` that lie within `range`.
@@ -563,6 +559,8 @@ mod tests {
     fn bytes_that_were_not_utf8_hide_no_secret() {
         let lines = [r"pw=«gr\xfcn1» a", r"\xabpw=«a»", r"contrase\xf1a=«b» c"];
         check(&Pattern::new(r"\b(?:pw|contraseña)=(?P<secret>\w+)").unwrap(), &lines);
+        let drops = |line| Pattern::new("contraseña=").unwrap().is_match(line);
+        assert_eq!([r"contrase\xf1a=b", r"contrase\xf2a=b", r"contrase\u00f1a=b"].map(drops), [true, false, false]);
     }
 
     #[test]

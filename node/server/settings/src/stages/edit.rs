@@ -1,9 +1,12 @@
 //! The stages that change text: `template`, `replace` and `decolorize`.
 
 use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::ops::Range;
 use std::sync::LazyLock;
 
 use logmesh_collect::{ReplaceStage, TemplateStage};
+use logmesh_protocol::reading::Layers;
 use logmesh_protocol::time::Timestamp;
 use logmesh_template::{Template, TemplateRow};
 use regex::Regex;
@@ -23,6 +26,13 @@ pub(super) struct Replace {
     source: Option<String>,
     regex: Regex,
     template: Template,
+}
+
+/// A part of a text that is replaced.
+struct Group<'a> {
+    place: Range<usize>,
+    /// The field that gets the replacement. Only the first match sets fields.
+    field: Option<&'a str>,
 }
 
 /// The data of a template: the fields, `.Value` and `.Entry`.
@@ -51,19 +61,27 @@ impl Replace {
     }
 
     pub(super) fn apply(&self, row: &mut Row<'_, '_>) {
-        let Some(text) = row.text(self.source.as_deref()).filter(|text| self.regex.is_match(text)) else { return };
+        let Some(text) = row.text(self.source.as_deref()) else { return };
+        let mut groups = Vec::from_iter(self.groups(text));
+        if let Some(latin1) = Layers::of_latin1(text) {
+            let found = self.groups(latin1.as_str()).filter(|group| !group.place.is_empty());
+            groups.extend(found.map(|group| Group { place: latin1.origin(group.place), ..group }));
+            groups.sort_by_key(|group| (group.place.start, Reverse(group.place.end)));
+        }
+        if groups.is_empty() {
+            return;
+        }
         let (mut result, mut copied, mut fields) = (String::new(), 0, Vec::new());
-        for (at, groups) in self.regex.captures_iter(text).enumerate() {
-            for (group, name) in groups.iter().zip(self.regex.capture_names()).skip(1) {
-                // A group within a replaced one is gone.
-                let Some(group) = group.filter(|group| group.start() >= copied) else { continue };
+        for Group { place, field } in groups {
+            // A group within a replaced one is gone.
+            if place.start >= copied {
                 let has_room = result.len() < text.len() + GROWTH_BYTES_MAX;
-                let value = has_room.then(|| render(&self.template, row, Some(group.as_str()))).flatten();
+                let value = has_room.then(|| render(&self.template, row, Some(&text[place.clone()]))).flatten();
                 let value = value.unwrap_or_else(|| FALLBACK.to_owned());
-                result.extend([&text[copied..group.start()], &value]);
-                copied = group.end();
-                fields.extend(name.filter(|_| at == 0).map(|name| (name.to_owned(), Some(value))));
+                result.extend([&text[copied..place.start], &value]);
+                fields.extend(field.map(|name| (name.to_owned(), Some(value))));
             }
+            copied = copied.max(place.end);
         }
         result.push_str(&text[copied..]);
         match &self.source {
@@ -71,6 +89,15 @@ impl Replace {
             None => *row.record.line = result,
         }
         row.fields.extend(fields);
+    }
+
+    /// Returns the groups of all matches.
+    fn groups(&self, text: &str) -> impl Iterator<Item = Group<'_>> {
+        self.regex.captures_iter(text).enumerate().flat_map(move |(at, found)| {
+            self.regex.capture_names().enumerate().skip(1).filter_map(move |(number, name)| {
+                Some(Group { place: found.get(number)?.range(), field: name.filter(|_| at == 0) })
+            })
+        })
     }
 }
 

@@ -8,7 +8,7 @@ use logmesh_ingest::text::units::parse_duration;
 use logmesh_logql::{Expr, LineOp, LinePattern, Stage, StreamMatcher, parse, parse_selector};
 use regex::Regex;
 
-use super::{Row, regex};
+use super::{Row, in_any_reading, regex};
 
 /// A selector and line filters.
 #[derive(Debug)]
@@ -49,7 +49,9 @@ impl Selection {
     pub(super) fn decide(&self, row: &Row<'_, '_>) -> Option<bool> {
         let (labels, line) = (&**row.record.labels, row.record.line.as_str());
         let decision = self.selector.decide(|name| known_value(name, |name| labels.get(name).map(String::as_str)));
-        let passes = |(regexes, wanted): &(Vec<Regex>, bool)| regexes.iter().any(|one| one.is_match(line)) == *wanted;
+        let passes = |(regexes, wanted): &(Vec<Regex>, bool)| {
+            in_any_reading(line, |line| regexes.iter().any(|one| one.is_match(line))) == *wanted
+        };
         if decision != Some(false) && self.filters.iter().all(passes) { decision } else { Some(false) }
     }
 }
@@ -82,8 +84,8 @@ impl Dropping {
         };
         longer_than.is_none_or(|bytes| record.line.len() as u64 > bytes)
             && self.older_than.is_none_or(|age| record.time.is_some_and(|time| time < record.now.saturating_sub(age)))
-            && value.as_deref().is_none_or(|value| value == text)
-            && self.regex.as_ref().is_none_or(|regex| regex.is_match(&text))
+            && value.as_deref().is_none_or(|value| in_any_reading(&text, |text| value == text))
+            && self.regex.as_ref().is_none_or(|regex| in_any_reading(&text, |text| regex.is_match(text)))
     }
 }
 
