@@ -7,6 +7,7 @@ mod forwarded;
 pub mod idle;
 mod password;
 mod pattern;
+mod places;
 pub mod reach;
 mod sample;
 pub(crate) mod seams;
@@ -15,6 +16,8 @@ mod unfinished;
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::mem::take;
+use std::ops::Range;
 use std::sync::Arc;
 
 use logmesh_analysis::capture::Capture;
@@ -273,14 +276,26 @@ impl Rule {
     /// Redacts `text`, and returns whether it has changed. The text grows by at most `spare_bytes`, which are reduced
     /// accordingly. If they do not suffice, the replacement is `*`, which is never longer than a match.
     fn redact(&self, place: Place<'_>, text: &mut Cow<'_, str>, spare_bytes: &mut usize) -> bool {
-        let Some(pattern) = &self.pattern else { return false };
-        let Some(mut redacted) = pattern.replace(place, text, self.replacement()) else { return false };
-        let bytes_max = text.len() + *spare_bytes;
-        if redacted.len() > bytes_max {
-            redacted = pattern.replace(place, text, "*").expect("the pattern has just matched");
+        self.redact_following(place, text, spare_bytes, &mut [])
+    }
+
+    /// Like [`Rule::redact`], and moves `parts` of the text to where they are afterwards.
+    fn redact_following(
+        &self,
+        place: Place<'_>,
+        text: &mut Cow<'_, str>,
+        spare_bytes: &mut usize,
+        parts: &mut [Range<usize>],
+    ) -> bool {
+        let secrets = self.pattern.as_ref().map(|pattern| pattern.places(place, text)).unwrap_or_default();
+        if secrets.is_empty() {
+            return false;
         }
-        *spare_bytes = bytes_max - redacted.len();
-        *text = Cow::Owned(redacted);
+        let free_bytes = *spare_bytes + secrets.iter().map(Range::len).sum::<usize>();
+        let replacement = if secrets.len() * self.replacement().len() > free_bytes { "*" } else { self.replacement() };
+        *spare_bytes = free_bytes - secrets.len() * replacement.len();
+        *text = Cow::Owned(places::replace(text, &secrets, replacement));
+        parts.iter_mut().for_each(|part| *part = places::follow(part, &secrets, replacement));
         true
     }
 }
@@ -445,15 +460,21 @@ impl<'a> Filter<'a> {
             true => spare(self.limits.metadata_bytes_max, metadata.len()),
             false => self.limits.metadata_bytes_max.saturating_sub(metadata.len()),
         };
+        let is_first_pass = |rule: &Rule| !rules.is_forwarded || is_secret(&rule.name);
+        // Only the last rule replaces the doubts, because they may have the name by which a rule finds a secret behind them.
+        let mut doubts = Vec::from_iter(seam.iter().flat_map(|seam| seam.doubts(&sent_line)));
+        let last = rules.redactions.iter().map(|(at, _)| *at).rfind(|at| is_first_pass(&self.rules[*at].rule));
         for &(at, mut changed) in &rules.redactions {
             let Applied { rule, records, .. } = &mut self.rules[at];
-            let is_first_pass = !rules.is_forwarded || is_secret(&rule.name);
-            let is_cut = is_first_pass && std::mem::take(&mut is_cut);
+            let (is_first_pass, due) =
+                (is_first_pass(rule), if last == Some(at) { take(&mut doubts) } else { Vec::new() });
+            let is_cut = is_first_pass && take(&mut is_cut);
             let place = Place { is_cut, kept: &rules.replacements, ..Place::default() };
-            changed |= rule.redact(
-                Place { seam: seam.as_ref().filter(|_| is_first_pass), ..place },
+            changed |= rule.redact_following(
+                Place { seam: seam.as_ref().filter(|_| is_first_pass), doubts: &due, ..place },
                 &mut line,
                 &mut line_spare_bytes,
+                &mut doubts,
             );
             pairs.iter_mut().for_each(|(name, value)| {
                 changed |= rule.redact(Place { name: Some(name), ..place }, value, &mut metadata_spare_bytes)

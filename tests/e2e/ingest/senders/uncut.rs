@@ -187,8 +187,7 @@ fn rules_read_across_a_restart_within_a_collected_record() {
     let _turn = Weight::Light.turn();
     let joined = format!("first{}\n BEGIN\n{}", "\n x".repeat(43_000), " LEAK LEAK\n".repeat(400));
     let long = format!("first{} password: LEAK", "y".repeat((4 << 20) - "first password: ".len()));
-    // Each of the three rules redacts the first 256 bytes after an unknown text.
-    for (multiline, before, after) in [("^[a-z]", joined, " END"), ("none", long, &*" z".repeat(600))] {
+    for (multiline, before, after) in [("^[a-z]", joined, " END"), ("none", long, &*" z".repeat(200))] {
         let host = Host::new();
         let job = format!("name = 'a'\npaths = ['{}']\nmultiline = '{multiline}'", host.path("in/*.log"));
         host.append("logmesh.toml", &format!("[[collect.jobs]]\n{job}\nmultiline_timeout = '1m'\n"));

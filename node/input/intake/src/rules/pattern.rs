@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::password::{NAME_PARTS, redacting};
 use super::seams::{Seam, around_marks};
-use super::unfinished;
+use super::{places, unfinished};
 
 /// A built-in pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
@@ -67,6 +67,8 @@ pub(super) struct Place<'a> {
     pub(super) name: Option<&'a str>,
     /// The neighbours, if it is a piece of a line.
     pub(super) seam: Option<&'a Seam>,
+    /// Parts that count as secret, because the neighbour on their side is unknown.
+    pub(super) doubts: &'a [Range<usize>],
     /// Whether it may have lost its middle before a rule has seen it.
     pub(super) is_cut: bool,
     /// Secrets inside one of these texts stay.
@@ -131,8 +133,8 @@ impl Pattern {
         self.find(text, 0).is_some() || Layers::of_latin1(text).is_some_and(|it| self.find(it.as_str(), 0).is_some())
     }
 
-    /// Replaces all secrets that are not empty. Returns `None` if there are none.
-    pub(super) fn replace(&self, place: Place<'_>, text: &str, replacement: &str) -> Option<String> {
+    /// Returns the [`places`] of all secrets.
+    pub(super) fn places(&self, place: Place<'_>, text: &str) -> Vec<Range<usize>> {
         let mut secrets = self.secrets_of_value(place.name, text, DOCUMENT_DEPTH_MAX);
         for value in text.split('"') {
             let (name, at) = (place.name.filter(|_| value.len() == text.len()), text.substr_range(value));
@@ -144,16 +146,11 @@ impl Pattern {
         if place.is_cut {
             secrets.extend(around_marks(text));
         }
-        secrets.sort_by_key(|secret| secret.start);
+        let whole_letters =
+            |part: &Range<usize>| text.floor_char_boundary(part.start)..text.ceil_char_boundary(part.end);
+        secrets.extend(place.doubts.iter().map(whole_letters));
         secrets.retain(|secret| !place.kept.iter().any(|kept| is_inside(text, secret, kept)));
-        let (mut replaced, mut copied) = (String::new(), 0);
-        for secret in secrets.into_iter().filter(|secret| !secret.is_empty()) {
-            if secret.start >= copied {
-                replaced.extend([&text[copied..secret.start], replacement]);
-            }
-            copied = copied.max(secret.end);
-        }
-        (copied > 0).then(|| replaced + &text[copied..])
+        places::of(secrets)
     }
 
     /// Returns the secrets that a text has by itself, as the value of a field, or in its members.
@@ -169,8 +166,7 @@ impl Pattern {
     /// Returns the parts of a piece that are secrets together with its neighbours, or may be with unknown ones.
     fn secrets_at_seam(&self, seam: &Seam, text: &str) -> Vec<Range<usize>> {
         let [before, after] = [&seam.before, &seam.after].map(|side| side.as_deref().unwrap_or(""));
-        let mut secrets = Vec::from_iter(seam.doubts(text));
-        secrets.extend(self.secrets_between(before, text, after));
+        let mut secrets = self.secrets_between(before, text, after);
         // A cut between the lines of a record takes their line feed.
         secrets.extend(self.secrets_between(&format!("{before}\n"), text, &format!("\n{after}")));
         // The matches of presets are short, so the doubts cover them.
@@ -422,8 +418,12 @@ mod tests {
         for case in cases {
             let text = case.replace(['«', '»'], "");
             let expected = case.split(['«', '»']).step_by(2).collect::<Vec<_>>().join("#");
-            assert_eq!(pattern.replace(Place::default(), &text, "#").unwrap_or(text), expected);
+            assert_eq!(replace(pattern, None, &text), expected);
         }
+    }
+
+    fn replace(pattern: &Pattern, name: Option<&str>, text: &str) -> String {
+        places::replace(text, &pattern.places(Place { name, ..Place::default() }, text), "#")
     }
 
     #[test]
@@ -518,9 +518,7 @@ mod tests {
     #[test]
     fn a_field_matches_with_and_without_its_name() {
         for (regex, expected) in [(r"pw=\S+", "# b"), ("^a", "# b"), (r"\w", "# #"), ("pw=.*|b", "#"), ("pw=", "a b")] {
-            let replaced =
-                Pattern::new(regex).unwrap().replace(Place { name: Some("pw"), ..Place::default() }, "a b", "#");
-            assert_eq!(replaced.as_deref().unwrap_or("a b"), expected, "{regex}");
+            assert_eq!(replace(&Pattern::new(regex).unwrap(), Some("pw"), "a b"), expected, "{regex}");
         }
     }
 
@@ -535,8 +533,8 @@ mod tests {
             (r#""\w+":"(?P<secret>[^"]+)""#, false),
             (r"api-\S+", false),
         ] {
-            let place = Place { name: Some("headers_x_api_key"), ..Place::default() };
-            assert_eq!(Pattern::new(regex).unwrap().replace(place, "v", "#").is_some(), is_secret, "{regex}");
+            let replaced = replace(&Pattern::new(regex).unwrap(), Some("headers_x_api_key"), "v");
+            assert_eq!(replaced != "v", is_secret, "{regex}");
         }
     }
 

@@ -133,6 +133,20 @@ fn a_redacted_line_stays_within_the_limit() {
 }
 
 #[test]
+fn the_text_next_to_an_unknown_piece_is_replaced_once_for_all_rules() {
+    let redact = |regex: &str| rule(json!({"action": "redact", "regex": regex})).unwrap();
+    let (rules, limits) = (["#", "pw=(?P<secret>[0-9]{4})", "none"].map(redact), Limits::default());
+    let [start, end] = ["~".repeat(252), "~".repeat(256)];
+    // The first 256 bytes grow, and end with the name of a secret.
+    let line = format!("#{start}pw=1234 kept #, ~{end}");
+    let mut filter = Filter::new(&rules, "t", &limits).unwrap();
+    filter.set_seams(HashMap::from([(1, Seam { before: None, after: None })]));
+    let (_, stream) = filter.stream(&Labels::default());
+    let kept = filter.record(&stream, content(&line)).unwrap().line;
+    assert_eq!(kept, "[redacted][redacted] kept [redacted], ~[redacted]");
+}
+
+#[test]
 fn a_stored_rule_keeps_its_reading() {
     let (limits, labels, mut metadata) = (Limits::default(), Labels::new([]), Vec::new());
     for (name, value) in [("level", "info"), ("severity", "info"), (DETECTED_LEVEL, "debug")] {
