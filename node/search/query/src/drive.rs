@@ -42,7 +42,8 @@ impl Coordinator {
         }
         let behind = self.await_archive().await;
         let (locked_out, held) = (self.locked_out().await?, self.held_records());
-        let ((mut query, mut step), mut settling) = (self.begin(scope, &work).await?, Settling::new());
+        let (mut query, mut step) = self.begin(scope, &work).await?;
+        let mut settling = Settling::new(&query);
         let (mut results, mut last_orders) = (ScanResults::default(), BTreeMap::new());
         loop {
             let began = Instant::now();

@@ -12,19 +12,23 @@ use logmesh_runtime::clock::Clock;
 pub(super) struct Settling {
     /// The nodes that have answered the last survey, each with the digest of its member table.
     pub(super) tables: BTreeMap<NodeId, [u8; 16]>,
+    /// The digest of the member table at the end of the last survey, or at the start of the query.
+    planned: [u8; 16],
     pause: Duration,
     began: Instant,
 }
 
 impl Settling {
-    pub(super) fn new() -> Self {
-        Self { tables: BTreeMap::new(), pause: PAUSE_MIN, began: Instant::now() }
+    pub(super) fn new(query: &Query) -> Self {
+        Self { tables: BTreeMap::new(), planned: query.table().digest(), pause: PAUSE_MIN, began: Instant::now() }
     }
 
     /// Returns the pause before a new plan, or `None` if the query should go on. `surveyed` is the duration of the survey.
     pub(super) fn pause(&mut self, query: &Query, surveyed: Duration) -> Option<Duration> {
-        // A node that was asked and is slow or silent would be so in the next survey, too.
-        let (table, has_waited) = (query.table(), surveyed >= SURVEY_QUICK_MAX || !query.slow().is_empty());
+        // A node that was asked and is slow or silent would be so in the next survey, too, unless it has restarted meanwhile.
+        let table = query.table();
+        let has_changed = std::mem::replace(&mut self.planned, table.digest()) != table.digest();
+        let has_waited = !has_changed && (surveyed >= SURVEY_QUICK_MAX || !query.slow().is_empty());
         let now = Clock::timestamp().as_nanos().unsigned_abs() / 1_000_000_000;
         // The incarnation is about the time of the last start.
         let is_starting = |row: &MemberRow| row.mark.is_none() && row.incarnation.abs_diff(now) <= START_SECONDS_MAX;
