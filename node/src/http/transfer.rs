@@ -11,7 +11,7 @@ use axum::http::{Method, StatusCode, Uri};
 use futures::StreamExt;
 use logmesh_admin::transfer::{self, Operator, TransferError};
 use logmesh_admin::transfers::OBJECTS_MIB_MAX;
-use logmesh_api::transfer::{ALWAYS, ArchiveOffer, StateRequest, decode, encode, unframed};
+use logmesh_api::transfer::{ALWAYS, ArchiveOffer, Pending, StateRequest, decode, encode, unframed};
 use logmesh_protocol::archive::Role;
 use logmesh_protocol::codec::{LARGE_BYTES_MAX, MESSAGE_BYTES_MAX};
 use logmesh_protocol::id::NodeId;
@@ -30,9 +30,9 @@ use super::params::Params;
 use super::refusal::Refused;
 use crate::app::SharedApp;
 
-/// `GET /logmesh/v1/backup/inventory`
-pub(super) async fn inventory(State(app): State<SharedApp>) -> Result<Vec<u8>, Refused> {
-    Ok(encode(&transfer::inventory(&app).await?))
+/// `GET /logmesh/v1/backup/inventory?for_restore=…`
+pub(super) async fn inventory(State(app): State<SharedApp>, uri: Uri) -> Result<Vec<u8>, Refused> {
+    Ok(encode(&transfer::inventory(&app, Params::read(&uri, &Bytes::new()).flag("for_restore")?).await?))
 }
 
 /// `GET /logmesh/v1/backup/state`
@@ -91,14 +91,14 @@ pub(super) async fn end_restore(State(app): State<SharedApp>, uri: Uri) -> Resul
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// `POST` and `DELETE /logmesh/v1/restore/pending?start=…&end=…&tenant=…`
-pub(super) async fn set_pending(State(app): State<SharedApp>, method: Method, uri: Uri) -> Result<StatusCode, Refused> {
-    let params = Params::read_known(&uri, &["start", "end", "tenant"])?;
+/// `POST` and `DELETE /logmesh/v1/restore/pending?start=…&end=…&tenant=…&source=…`
+pub(super) async fn set_pending(app: State<SharedApp>, method: Method, uri: Uri) -> Result<Json<Pending>, Refused> {
+    let params = Params::read_known(&uri, &["start", "end", "tenant", "source"])?;
     let (start, end) = (params.timestamp("start")?, params.timestamp("end")?);
     let range = TimeRange { start: start.unwrap_or(ALWAYS.start), end: end.unwrap_or(ALWAYS.end) };
-    let records = Restoring { tenants: params.all("tenant").map(str::to_owned).collect(), range };
-    transfer::set_pending(&app, records, method == Method::POST).await?;
-    Ok(StatusCode::NO_CONTENT)
+    let tenants = params.all("tenant").map(str::to_owned).collect();
+    let records = Restoring { source: params.first("source").map(str::to_owned), tenants, range };
+    Ok(Json(transfer::set_pending(&app, records, method == Method::POST).await?))
 }
 
 /// `POST /logmesh/v1/restore/object?name=…&tenant=…`

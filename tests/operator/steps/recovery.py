@@ -173,4 +173,8 @@ def archive_state(world):
 
 
 def restore_into(node, flags):
-    return node.run("restore", *flags, "--skip-expired", *RETRY)
+    """Gives up the records of a restore that fails, so that answers and backups become complete again."""
+    said = node.run("restore", *flags, "--skip-expired", *RETRY)
+    if said.code not in (0, 4):
+        node.request("DELETE", "/logmesh/v1/restore/pending")
+    return said

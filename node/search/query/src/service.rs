@@ -174,6 +174,9 @@ impl QueryService {
         let (join, range) = (self.join.borrow().clone(), work.range());
         let horizon = self.horizon.lock().clone();
         let of_forwarders = horizon.judge(scope, &work)?;
+        // A restore that ends during the scan may have added records that the scan has missed.
+        let is_restoring = || restoring::concerns(&self.policies.table(), &scope.tenants, range);
+        let was_restoring = is_restoring();
         let results = self.admit_and_run(scope, work, admitted).await;
         if let Err(QueryError::Busy(_)) = results {
             self.metrics.queries_refused.inc();
@@ -188,8 +191,8 @@ impl QueryService {
         if uncollected::concerns(&self.policies.table(), &scope.tenants, range) {
             results.completeness.note_doubt(Doubt::Uncollected, UNCOLLECTED);
         }
-        if restoring::concerns(&self.policies.table(), &scope.tenants, range) {
-            results.completeness.note_doubt(Doubt::Restoring, RESTORING);
+        if was_restoring || is_restoring() {
+            results.completeness.note_doubt(Doubt::Restoring, restoring::warning("this time"));
         }
         if let Join::Unanswered(_) | Join::Refused(_) = join {
             results.completeness.note_unjoined(join.unready().unwrap_or_default());
@@ -266,7 +269,5 @@ impl Cost {
     }
 }
 
-const RESTORING: &str = "a restore of this time has not ended; if it was interrupted, run `logmesh restore` again, or give \
-     its records up with DELETE /logmesh/v1/restore/pending";
 const UNCOLLECTED: &str =
     "a host has lost lines of this time before they were collected; a query with `| collect_gap!=\"\"` shows which";

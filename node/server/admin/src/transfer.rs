@@ -19,7 +19,7 @@ use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_query::QueryError;
 use logmesh_runtime::mesh::Join;
-use logmesh_runtime::policies::PolicyError;
+use logmesh_runtime::policies::{PolicyError, restoring};
 use thiserror::Error;
 
 pub use self::catch_up::end_restore;
@@ -33,10 +33,13 @@ pub use self::takeover::offer;
 use crate::changes::ChangeError;
 use crate::services::Services;
 
-/// Returns the batches on all live nodes.
-pub async fn inventory(services: &Services) -> Result<Inventory, QueryError> {
+/// Returns the batches on all live nodes. An unfinished restore is a gap, unless the list is for a restore.
+pub async fn inventory(services: &Services, is_for_restore: bool) -> Result<Inventory, QueryError> {
+    // The restores come first, because one that ends during the listing has added batches that the list lacks.
+    let restores = restoring::sources(&services.policies.table());
     let (sources, completeness) = sources(services).await?;
     let mut gaps = if completeness.complete { Vec::new() } else { completeness.warnings() };
+    gaps.extend(restores.iter().filter(|_| !is_for_restore).map(|source| restoring::warning(source)));
     let segments: Vec<_> = sources.iter().collect();
     let mut copied = Batches::default();
     // Placement hashes each segment for each member, which must not delay the state machine for long.

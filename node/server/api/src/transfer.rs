@@ -1,7 +1,7 @@
 //! The bodies of the routes that `logmesh backup` and `logmesh restore` use. They are binary, because they carry ids and
 //! extents. A change needs a new [`VERSION`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use logmesh_base::codec::{self, DecodeError};
@@ -130,6 +130,14 @@ pub struct ArchiveOffer {
     pub takeover: bool,
 }
 
+/// The restores that have not ended. This body is JSON.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(default)]
+pub struct Pending {
+    /// The names of their backups or archives.
+    pub sources: BTreeSet<String>,
+}
+
 /// The outcome of storing an object.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ObjectReport {
@@ -231,7 +239,7 @@ pub fn unframed<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), DecodeE
     Ok((decode(value)?, rest))
 }
 
-/// `GET`: the [`Inventory`].
+/// `GET`: the [`Inventory`]. An unfinished restore is a gap, except with `for_restore=true`.
 pub const INVENTORY_PATH: &str = "/logmesh/v1/backup/inventory";
 /// `GET`: a snapshot.
 pub const SNAPSHOT_PATH: &str = "/logmesh/v1/backup/state";
@@ -245,7 +253,8 @@ pub const OBJECT_PATH: &str = "/logmesh/v1/restore/object";
 /// `GET` with the `id` of the archive in a backup, and its `member`s: an [`ArchiveOffer`]. `POST` ends a restore: the mesh
 /// catches up with its archive, with `again=true` also if it has done so before.
 pub const ARCHIVE_PATH: &str = "/logmesh/v1/restore/archive";
-/// `POST`: answers about the `tenant`s from `start` to `end` become incomplete. `DELETE` ends that. The default is all records.
+/// `POST`: answers about the `tenant`s from `start` to `end` become incomplete, until `DELETE` ends that for the same
+/// `source`. The default is all records of all sources. Both answer with [`Pending`].
 pub const PENDING_PATH: &str = "/logmesh/v1/restore/pending";
 
 /// All times.

@@ -386,10 +386,12 @@ fn members() -> Vec<Route> {
 
 fn transfers() -> Vec<Route> {
     let [start, end] = ["start", "end"].map(|name| text(name, "A time. The default is no limit."));
-    let records = [start, end, typed::<Vec<String>>("tenant", "The tenants. The default is all.")];
+    let source = text("source", "The name of the backup or the archive. The default is any.");
+    let records = [start, end, typed::<Vec<String>>("tenant", "The tenants. The default is all."), source];
     vec![
         get(ADMIN, transfer::INVENTORY_PATH, http::transfer::inventory, "read_inventory")
             .about("Lists the batches for a backup.")
+            .with(&[flag("for_restore", "Does not count unfinished restores as gaps.")])
             .gives(BINARY),
         get(ADMIN, transfer::SNAPSHOT_PATH, http::transfer::snapshot, "read_state")
             .about("Returns the state for a backup.")
@@ -417,9 +419,11 @@ fn transfers() -> Vec<Route> {
             .with(&[flag("again", "Catches up even if it has done so.")]),
         post(ON_MEMBER, transfer::PENDING_PATH, http::transfer::set_pending, "begin_pending")
             .about("Makes answers incomplete while a restore sends these records.")
+            .gives(json::<transfer::Pending>())
             .with(&records),
         delete(ON_MEMBER, transfer::PENDING_PATH, http::transfer::set_pending, "end_pending")
             .about("Ends the restores of these records, also if they were interrupted.")
+            .gives(json::<transfer::Pending>())
             .with(&records),
     ]
 }

@@ -1,18 +1,22 @@
 //! The requests of backups and restores to a node, and how long they are repeated.
 
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use logmesh_api::hosts::{RESEND_PATH, Resending};
-use logmesh_api::transfer::{self, ALWAYS, ArchiveOffer, Inventory, ObjectReport, StateReport, StateRequest, Wanted};
+use logmesh_api::transfer::{
+    self, ALWAYS, ArchiveOffer, Inventory, ObjectReport, Pending, StateReport, StateRequest, Wanted,
+};
 use logmesh_bucket::BucketError;
 use logmesh_client::Failure;
 use logmesh_client::client::{Answer, Client, ClientError, Target};
 use logmesh_client::output::{printable, warn};
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::rfc3339;
+use logmesh_runtime::policies::restoring::Restoring;
 use logmesh_runtime::snapshot::Snapshot;
 use logmesh_store::object::Name;
 use serde::de::DeserializeOwned;
@@ -68,6 +72,11 @@ impl Link {
         self.decode(self.client.get(transfer::INVENTORY_PATH, &[], &[])?)
     }
 
+    /// Like [`Link::inventory`], but an unfinished restore is no gap.
+    pub(crate) fn inventory_for_restore(&self) -> Result<Inventory, Setback> {
+        self.decode(self.client.get(transfer::INVENTORY_PATH, &[("for_restore", "true")], &[])?)
+    }
+
     pub(crate) fn snapshot(&self) -> Result<Snapshot, Setback> {
         let answer = self.accepted(self.client.get(transfer::SNAPSHOT_PATH, &[], &[])?)?;
         Snapshot::decode(&answer.body).map_err(|error| self.unreadable(error))
@@ -117,18 +126,23 @@ impl Link {
         self.accepted(self.client.post(transfer::ARCHIVE_PATH, &[("again", &again.to_string())], &[], b"")?).map(drop)
     }
 
-    /// Tells the mesh whether these records are still on their way.
-    pub fn set_pending(&self, tenants: &[String], range: TimeRange, is_pending: bool) -> Result<(), Setback> {
+    /// Tells the mesh whether these records are still on their way. Returns the sources of all unfinished restores.
+    pub(crate) fn set_pending(&self, records: &Restoring, is_pending: bool) -> Result<BTreeSet<String>, Setback> {
+        let Restoring { source, tenants, range } = records;
         let limits = [("start", range.start, ALWAYS.start), ("end", range.end, ALWAYS.end)];
         let limits = Vec::from_iter(limits.iter().filter(|it| it.1 != it.2).map(|it| (it.0, rfc3339(it.1))));
         let limits = limits.iter().map(|(name, time)| (*name, time.as_str()));
-        let parameters = Vec::from_iter(limits.chain(tenants.iter().map(|tenant| ("tenant", tenant.as_str()))));
+        let tenants = tenants.iter().map(|tenant| ("tenant", tenant.as_str()));
+        let parameters = Vec::from_iter(limits.chain(tenants).chain(source.as_deref().map(|it| ("source", it))));
         let answer = match is_pending {
             true => self.client.post(transfer::PENDING_PATH, &parameters, &[], b"")?,
             false => self.client.delete(transfer::PENDING_PATH, &parameters, &[])?,
         };
         // A node of 0.3.0 lacks the route.
-        if answer.status.as_u16() == 404 { Ok(()) } else { self.accepted(answer).map(drop) }
+        if answer.status.as_u16() == 404 {
+            return Ok(BTreeSet::new());
+        }
+        Ok(self.accepted(answer)?.json::<Pending>(&self.client)?.sources)
     }
 
     pub(crate) fn store(&self, name: &Name, object: &[u8], tenants: &[String]) -> Result<ObjectReport, Setback> {

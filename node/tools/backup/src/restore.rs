@@ -2,8 +2,9 @@
 
 mod archive;
 mod choose;
+mod pending;
 mod send;
 
 pub use self::archive::{Archiving, Intent};
-pub use self::choose::{Choice, Chosen};
+pub use self::choose::{Choice, Chosen, Selection};
 pub use self::send::{Job, Sending};

@@ -85,14 +85,11 @@ impl Restore {
         else {
             return Ok(Exit::Done);
         };
-        let keeping = &report.keeping.clone();
-        let sending = Sending { link, site, contents, progress, tenants: &self.tenant, keeping, archiving };
+        let (keeping, selection) = (&report.keeping.clone(), &std::mem::take(&mut chosen.selection));
+        let sending = Sending { link, site, contents, progress, tenants: &self.tenant, selection, keeping, archiving };
         let sent = sending.run(std::mem::take(&mut chosen.objects));
         progress.finish();
         let (jobs, gaps) = sent.inspect_err(|_| warn("the restore has not finished; run it again to continue"))?;
-        if !self.no_records {
-            link.insist(|link| link.set_pending(&self.tenant, range, false))?;
-        }
         gaps.iter().for_each(|gap| warn(&format!("answers of the mesh are incomplete: {}", printable(gap))));
         chosen.faults.extend(jobs.iter().filter_map(|job| job.fault.clone()));
         if !self.no_records && keeping.values().any(|keeping| keeping.warns) {

@@ -2,11 +2,12 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::time::Duration;
 
 use logmesh_api::transfer::PENDING_PATH;
 
-use super::{HOUR, HOURS, Ran, answers, count, delete, files, objects, push_hour, run_to_end, soon, start_in};
+use super::{HOUR, HOURS, Ran, answers, ask, count, delete, files, objects, push_hour, run_to_end, soon, start_in};
 use crate::harness::s3::Fault;
 use crate::harness::{Mesh, Node, S3, Weight, free_address, now_nanos};
 
@@ -38,7 +39,12 @@ fn broken_files_are_named_the_rest_is_restored_and_the_next_backup_repairs_them(
         broken.iter().for_each(|(path, why)| assert!(said.contains(&format!("{}: {why}", path.display())), "{said}"));
         assert!(said.contains("cut short: 4;"), "{said}");
     }
-    assert_eq!(count(&new.client(0), "shop", "{app=\"web\"}"), 30);
+    let whole = b"query=sum(count_over_time({app=`web`}[1d]))";
+    let reply = new.client(0).post("/loki/api/v1/query", &[("x-scope-orgid", "shop")], whole).unwrap();
+    assert_eq!(reply.json()["data"]["result"][0]["value"][1], "30");
+    assert!(!reply.is_complete() && reply.text().contains(UNFINISHED), "{}", reply.text());
+    let intact = [("query", "sum(count_over_time({app=`web`}[3h]))"), ("time", &((now / HOUR + 1) * HOUR).to_string())];
+    assert_eq!(ask(&new.client(0), "shop", "query", &intact)["result"][0]["value"][1], "30");
     assert!(run_to_end(node, &format!("backup list --from {}", place.display())).ok().contains("damaged"));
 
     run_to_end(node, &backup).ok();
@@ -102,29 +108,45 @@ fn answers_are_incomplete_until_an_interrupted_restore_is_repeated_or_given_up()
     let (old, new, now) = (Mesh::start(1, &[]), Mesh::start(2, &[]), now_nanos());
     let (place, client) = (old.directory().join("backups"), new.client(1));
     (3..6).for_each(|hour| push_hour(&old.client(0), now, hour, 10));
-    run_to_end(&old.nodes[0], &format!("backup --to {}", place.display())).ok();
+    let backup = |place: &Path| {
+        let made = run_to_end(&old.nodes[0], &format!("backup --json --to {}", place.display())).json();
+        made["backup"].as_str().unwrap().to_owned()
+    };
+    let (older, elsewhere) = (backup(&place), old.directory().join("elsewhere"));
+    push_hour(&old.client(0), now - 1000, 4, 10);
+    backup(&elsewhere);
+    let interrupted = backup(&place);
     let restore = |flags: &str| run_to_end(&new.nodes[0], &format!("restore --from {}{flags}", place.display()));
     let warns = |since: &str| {
         let reply = client.get_with("/loki/api/v1/query_range", &[("query", "{app=`web`}"), ("since", since)]).unwrap();
-        reply.text().contains("a restore of this time has not ended") && !reply.is_complete()
+        reply.text().contains(UNFINISHED) && !reply.is_complete()
     };
-    let begin =
-        || assert_eq!(client.post(&format!("{PENDING_PATH}?end={}", now - 2 * HOUR), &[], b"").unwrap().status, 204);
+    let path = format!("{PENDING_PATH}?end={}&source=backup+{interrupted}", now - 2 * HOUR);
+    let begin = || assert_eq!(client.post(&path, &[], b"").unwrap().status, 200);
     begin();
     assert_eq!(["1d", "1h"].map(warns), [true, false]);
-    for flags in [" --no-records", " --tenant shop", " --since 4h"] {
+    let own = format!("backup --retry-for 1ms --to {}", new.directory().join("own").display());
+    assert!(run_to_end(&new.nodes[0], &own).fails(4).contains(&format!("a restore of backup {interrupted}")));
+    for flags in [&format!(" --backup {older}"), " --no-records", " --tenant shop", " --since 4h"] {
         restore(flags).ok();
         assert!(warns("1d"), "{flags}");
     }
+    let said = run_to_end(&new.nodes[0], &format!("restore --from {}", elsewhere.display())).ok();
+    assert!(warns("1d") && said.contains(&format!("a restore of backup {interrupted}")), "{said}");
     restore("").ok();
     assert!(!warns("1d"));
+    run_to_end(&new.nodes[0], &own).ok();
+    begin();
+    backup(&place);
+    restore("").ok();
+    assert!(!warns("1d"), "a later backup has all records of the interrupted one");
     begin();
     let mut request = client.agent().delete(client.url(PENDING_PATH));
     if let Some(authorization) = client.authorization() {
         request = request.header("authorization", authorization);
     }
-    assert_eq!(request.call().unwrap().status().as_u16(), 204);
-    assert_eq!(count(&client, "default", "{app=\"web\"}"), 30);
+    assert_eq!(request.call().unwrap().status().as_u16(), 200);
+    assert_eq!(count(&client, "default", "{app=\"web\"}"), 40);
 }
 
 #[test]
@@ -163,3 +185,5 @@ fn a_directory_is_private_keeps_other_files_and_is_pruned() {
     assert!(command("backup --to").fails(2).contains("is the archive of a mesh"));
     command(&format!("backup --node {} --to", free_address())).fails(3);
 }
+
+const UNFINISHED: &str = "a restore of this time has not ended";

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use logmesh_api::transfer::{StateReport, StateRequest};
+use logmesh_api::transfer::{Pending, StateReport, StateRequest};
 use logmesh_protocol::archive::{ID_KEY, Role};
 use logmesh_protocol::deletion::{Deletion, ROWS_MAX};
 use logmesh_protocol::mesh_settings::{MeshSetting, MeshSettings};
@@ -18,7 +18,7 @@ use logmesh_query::Masks;
 use logmesh_runtime::announce::MESH_SETTINGS;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::policies::PolicyError;
-use logmesh_runtime::policies::restoring::Restoring;
+use logmesh_runtime::policies::restoring::{self, Restoring};
 use logmesh_runtime::snapshot::Snapshot;
 use logmesh_settings::config::show_mesh_setting;
 use tokio::task::spawn_blocking;
@@ -107,14 +107,14 @@ pub async fn restore_state(
 }
 
 /// Notes whether these records are still on their way, and returns when the live nodes know it.
-pub async fn set_pending(services: &Services, records: Restoring, is_pending: bool) -> Result<(), TransferError> {
+pub async fn set_pending(services: &Services, records: Restoring, is_pending: bool) -> Result<Pending, TransferError> {
     services.queries.refuse_while_looking().map_err(|error| TransferError::Unavailable(error.to_string()))?;
     match is_pending {
         true => records.begin(&services.policies).await?,
         false => records.end(&services.policies).await?,
     }
     wait_for_peers(services).await;
-    Ok(())
+    Ok(Pending { sources: restoring::sources(&services.policies.table()) })
 }
 
 async fn facts(
@@ -123,7 +123,7 @@ async fn facts(
     joins_archive: bool,
     role: Role,
 ) -> Result<Facts, TransferError> {
-    let inventory = inventory(services).await.map_err(|error| TransferError::Unavailable(error.to_string()))?;
+    let inventory = inventory(services, true).await.map_err(|error| TransferError::Unavailable(error.to_string()))?;
     let oldest = inventory.sources.keys().find(|id| id.class() == Class::DEFAULT).map(|id| id.window);
     let holders = |replica: &Replica, _| replica.members_table().members().filter(|row| row.weight > 0).count();
     let holders = services.mesh.ask(holders).await.ok_or(PolicyError::Stopping)? as u64;

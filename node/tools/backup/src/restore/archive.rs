@@ -67,6 +67,8 @@ impl Archiving {
         let hours = registered(&chosen.state.policies).into_iter().map(|(hour, _)| hour);
         let (hours, before) = (BTreeSet::from_iter(hours.filter(|_| self.is_in_place)), chosen.objects.len());
         chosen.objects.retain(|entry| !hours.contains(&Hour { class: entry.name.class, window: entry.name.window }));
+        // Queries of these hours notice a loss themselves.
+        chosen.selection.unread.retain(|hour| !hours.contains(hour));
         chosen.objects.len() < before
     }
 

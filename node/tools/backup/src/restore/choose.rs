@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use logmesh_client::Failure;
 use logmesh_client::output::warn;
+use logmesh_protocol::archive::{Hour, ID_KEY};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::segment::Window;
@@ -44,12 +45,25 @@ pub struct Chosen {
     pub(super) members: Vec<NodeId>,
     /// The objects of the selected hours.
     pub objects: Vec<Entry>,
+    /// The records that the restore should bring.
+    pub selection: Selection,
     /// Why the backup is incomplete.
     pub gaps: Vec<String>,
     /// The files that cannot be used.
     pub faults: Vec<Fault>,
     /// The number of later deletions that a rewind leaves out.
     pub ignored_deletions: usize,
+}
+
+/// The records that a restore should bring.
+#[derive(Default)]
+pub struct Selection {
+    /// The name of the backup or the archive, by which the mesh tells restores apart. A copy in another place has the same.
+    pub(super) source: String,
+    /// `None` for no records.
+    pub(super) range: Option<TimeRange>,
+    /// The hours with lost objects, or with objects whose batches are unknown.
+    pub(super) unread: BTreeSet<Hour>,
 }
 
 impl Choice<'_> {
@@ -78,9 +92,10 @@ impl Choice<'_> {
         faults.retain(|_| !contents.is_interrupted(stamp));
         manifest.objects.retain(|entry| self.is_selected(entry.name.window));
         let (state, objects, gaps) = (manifest.state, manifest.objects, manifest.gaps);
-        let (title, began) = (format!("backup {}", stamp.time), Some(stamp.time.timestamp()));
+        let (title, began) = (title_of(stamp), Some(stamp.time.timestamp()));
         let mut chosen =
             Chosen { title, began, state, members: manifest.members, objects, gaps, faults, ..Chosen::default() };
+        chosen.selection = Selection { source: title_of(stamp), range: self.range, unread: BTreeSet::new() };
         let mut ignored = BTreeSet::new();
         for later in contents.manifests.keys().filter(|later| later.time > stamp.time) {
             // One intact copy has all deletions.
@@ -152,24 +167,43 @@ impl Choice<'_> {
         if newest.is_none() {
             chosen.gaps.push("the location has no delete requests, policies or settings".to_owned());
         }
-        let found = Mutex::new(&mut chosen);
+        // A takeover changes only the end of the id.
+        let id = chosen.state.policies.get(ID_KEY).filter(|_| contents.is_archive).and_then(|id| id.split('-').next());
+        let source = id.map_or_else(|| site.location().to_string(), |id| format!("the archive {id}"));
+        chosen.selection = Selection { source, range: self.range, unread: BTreeSet::new() };
+        self.read_footers(&mut chosen)?;
+        Ok(chosen)
+    }
+
+    /// Adds the objects of the selected hours, and the faults of those that are unreadable or lost.
+    fn read_footers(&self, chosen: &mut Chosen) -> Result<(), Failure> {
+        let Self { site, contents, .. } = self;
+        let found = Mutex::new(&mut *chosen);
         in_parallel(contents.objects.iter().filter(|(name, _)| self.is_selected(name.window)), |(name, listed)| {
-            match site.entry(name, listed)? {
-                Ok(entry) => found.lock().objects.push(entry),
-                Err(fault) => found.lock().faults.push(fault),
+            let (entry, mut chosen) = (site.entry(name, listed)?, found.lock());
+            match entry {
+                Ok(entry) => chosen.objects.push(entry),
+                Err(fault) => {
+                    chosen.faults.push(fault);
+                    chosen.selection.unread.insert(Hour { class: name.class, window: name.window });
+                }
             }
             Ok::<_, Failure>(())
         })?;
         let mut lost = lost_hours(&chosen.state, &chosen.objects);
+        lost.retain(|(hour, _)| contents.is_archive && self.is_selected(hour.window));
+        chosen.selection.unread.extend(lost.iter().map(|(hour, _)| *hour));
         lost.retain(|(_, fault)| !chosen.faults.iter().any(|other| other.explains(fault)));
-        let lost = lost.into_iter();
-        chosen
-            .faults
-            .extend(lost.filter(|(hour, _)| contents.is_archive && self.is_selected(hour.window)).map(|it| it.1));
-        Ok(chosen)
+        chosen.faults.extend(lost.into_iter().map(|(_, fault)| fault));
+        Ok(())
     }
 
     fn is_selected(&self, window: Window) -> bool {
         self.range.is_some_and(|range| overlaps(window, &range))
     }
+}
+
+/// Returns the name of a backup in messages, and as the source of a restore.
+pub(super) fn title_of(stamp: &Stamp) -> String {
+    format!("backup {}", stamp.time)
 }

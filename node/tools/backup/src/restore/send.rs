@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use logmesh_api::transfer::{Batches, Inventory, Keeping};
 use logmesh_client::Failure;
 use logmesh_client::time::now;
+use logmesh_protocol::archive::Hour;
 use logmesh_protocol::segment::{Class, Window};
-use logmesh_protocol::time::TimeRange;
 use logmesh_store::object::{Footer, Object};
 use parking_lot::Mutex;
 
 use super::archive::Archiving;
+use super::choose::Selection;
 use crate::link::{Link, Setback};
 use crate::manifest::Entry;
 use crate::site::{Contents, Fault, Site};
@@ -28,6 +29,8 @@ pub struct Sending<'a> {
     pub progress: &'a Progress,
     /// Empty for all.
     pub tenants: &'a [String],
+    /// The records that it should bring.
+    pub selection: &'a Selection,
     /// The hours that the mesh keeps.
     pub keeping: &'a BTreeMap<Class, Keeping>,
     /// The decision about the archive, which applies when all objects are sent.
@@ -54,9 +57,12 @@ impl Sending<'_> {
         let (mut jobs, mut patience) = (Vec::from_iter(objects.into_iter().map(job)), self.link.patience());
         let (mut has_begun, mut has_ended) = (false, false);
         loop {
-            let inventory = self.progress.time("list", || self.link.insist(Link::inventory))?;
+            let inventory = self.progress.time("list", || self.link.insist(Link::inventory_for_restore))?;
             let sent = jobs.iter().filter(|job| job.is_sent).count();
             let mut due: Vec<&mut Job> = jobs.iter_mut().filter(|job| self.is_due(job, &inventory)).collect();
+            if !std::mem::replace(&mut has_begun, true) {
+                self.announce(&due)?;
+            }
             if due.is_empty() {
                 // A mesh that waits for the end of the restore has a gap until then.
                 if !std::mem::replace(&mut has_ended, true) {
@@ -66,12 +72,10 @@ impl Sending<'_> {
                     }
                 }
                 if inventory.gaps.is_empty() || !patience.wait(&inventory.gaps.join("; ")) {
-                    return Ok((jobs, inventory.gaps));
+                    let unfinished = self.conclude(&jobs, &inventory)?;
+                    return Ok((jobs, [inventory.gaps, unfinished].concat()));
                 }
                 continue;
-            }
-            if !std::mem::replace(&mut has_begun, true) {
-                self.announce(&due)?;
             }
             // The newest records come first, because people wait for them.
             due.sort_by_key(|job| (job.has_failed, std::cmp::Reverse(job.entry.name.window)));
@@ -98,18 +102,14 @@ impl Sending<'_> {
 
     /// Returns the class of an object if the mesh would delete the object's hour.
     pub fn refusing(&self, entry: &Entry) -> Option<&Keeping> {
-        self.keeping.get(&entry.name.class).filter(|keeping| {
-            let unexpired_from = keeping.unexpired_from.max(Window::of(now().saturating_sub(keeping.life)));
-            entry.name.window < unexpired_from.max(keeping.unevicted_from)
-        })
+        self.refusing_hour(Hour { class: entry.name.class, window: entry.name.window })
     }
 
-    /// Makes the answers about the hours of these jobs incomplete, until the command ends that.
-    fn announce(&self, due: &[&mut Job]) -> Result<(), Failure> {
-        let windows = || due.iter().map(|job| job.entry.name.window);
-        let Some((first, last)) = windows().min().zip(windows().max()) else { return Ok(()) };
-        let range = TimeRange { start: first.start(), end: last.end() };
-        self.link.insist(|link| link.set_pending(self.tenants, range, true))
+    pub(super) fn refusing_hour(&self, hour: Hour) -> Option<&Keeping> {
+        self.keeping.get(&hour.class).filter(|keeping| {
+            let unexpired_from = keeping.unexpired_from.max(Window::of(now().saturating_sub(keeping.life)));
+            hour.window < unexpired_from.max(keeping.unevicted_from)
+        })
     }
 
     fn is_due(&self, job: &Job, inventory: &Inventory) -> bool {
