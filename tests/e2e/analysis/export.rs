@@ -7,7 +7,9 @@ mod values;
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
 use serde_json::{Value, json};
 
@@ -132,6 +134,24 @@ fn a_bucket_gets_the_same_files_and_later_only_the_changed_ones() {
     let (lines, said) = run(&[]);
     assert!(lines == [1, 3] && said.contains("written: 1, unchanged: 1"), "{lines:?} {said}");
     assert_eq!(s3.get("lake/_SUCCESS"), b"");
+}
+
+#[test]
+fn an_export_to_a_bucket_waits_for_the_one_that_writes_there() {
+    let _turn = Weight::Light.turn();
+    let (mesh, s3) = (Mesh::start(1, &[]), S3::start());
+    push_lines(&mesh.client(0), "web", &[(hour(2), "one")]);
+    let (mut command, note) = (s3.logmesh(), "lake/_logmesh/running/other-0");
+    s3.put(note, b"");
+    command.args(["export", QUERY, "--since", "1d", "--node", &mesh.client(0).url(""), "--out", &s3.location("lake")]);
+    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
+    let first = lines.next().unwrap().unwrap();
+    let written = s3.keys("lake");
+    s3.delete(note);
+    assert!(child.wait().unwrap().success() && first.contains("another export writes to"), "{first}");
+    assert!(written.iter().all(|key| key.starts_with("lake/_logmesh/running/")), "{written:?}");
+    assert!(s3.get("lake/_SUCCESS").is_empty() && s3.keys("lake/_logmesh/running").is_empty());
 }
 
 /// An export to a directory, by the first node.

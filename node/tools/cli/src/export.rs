@@ -3,6 +3,7 @@
 mod destination;
 mod fields;
 mod hours;
+mod lease;
 mod source;
 mod state;
 

@@ -3,6 +3,7 @@
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use logmesh_bucket::{Bucket, BucketError, Location};
@@ -13,6 +14,7 @@ use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
+use super::lease::Lease;
 use super::source::rfc3339;
 use super::state::{HourState, MANIFEST, Manifest};
 use crate::Failure;
@@ -26,6 +28,8 @@ pub(super) struct Destination {
     sorting: PathBuf,
     /// Locks a directory against other runs.
     _lock: Option<File>,
+    /// Keeps other runs out of a place without locks.
+    lease: Option<Arc<Lease>>,
 }
 
 /// The names of one tenant and hour.
@@ -40,23 +44,25 @@ pub(super) struct HourNames {
 impl Destination {
     /// Creates a missing directory, and removes what an interrupted run has left in it.
     pub(super) fn open(bucket: Bucket, temporary: Option<&Path>) -> Result<Self, Failure> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        // The worker renews the lease while the command reads.
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         runtime.block_on(bucket.create())?;
         let (parent, lock) = match bucket.location() {
-            Location::Directory(root) => (root.join(OWN).join("staging"), Some(lock(root)?)),
+            Location::Directory(root) => (root.join(OWN).join("staging"), lock(root)?),
             Location::S3 { .. } => {
                 let usual = || std::env::var_os("TMPDIR").map_or_else(|| "/var/tmp".into(), PathBuf::from);
                 (temporary.map_or_else(usual, Path::to_owned), None)
             }
         };
-        if lock.is_some() {
+        let lease = lock.is_none().then(|| runtime.block_on(Lease::take(&bucket))).transpose()?;
+        if matches!(bucket.location(), Location::Directory(_)) {
             _ = fs::remove_dir_all(&parent);
             fs::create_dir_all(&parent).map_err(cannot_write(&parent))?;
         }
         let staging = TempDir::with_prefix_in("logmesh-export-", &parent).map_err(cannot_write(&parent))?;
         let sorting = temporary.map_or(parent, Path::to_owned);
         tempfile::tempfile_in(&sorting).map_err(cannot_write(&sorting))?;
-        Ok(Self { bucket, runtime, staging, sorting, _lock: lock })
+        Ok(Self { bucket, runtime, staging, sorting, _lock: lock, lease })
     }
 
     pub(super) fn staging(&self) -> &Path {
@@ -83,11 +89,11 @@ impl Destination {
     /// Writes the manifest, and the mark of a complete export.
     pub(super) fn save_manifest(&self, manifest: &Manifest) -> Result<(), Failure> {
         if !manifest.complete {
-            self.runtime.block_on(self.bucket.delete(SUCCESS))?;
+            self.change(|| self.bucket.delete(SUCCESS))?;
         }
         self.write(MANIFEST, manifest)?;
         if manifest.complete {
-            self.runtime.block_on(self.bucket.put(SUCCESS, Bytes::new()))?;
+            self.change(|| self.bucket.put(SUCCESS, Bytes::new()))?;
         }
         Ok(())
     }
@@ -117,16 +123,18 @@ impl Destination {
             File::open(path).and_then(|file| file.sync_all()).map_err(cannot_write(path))?;
         }
         for number in old.iter().filter(|number| **number > 0 || staged.is_empty()) {
-            self.runtime.block_on(self.bucket.delete(&names.file(*number)))?;
+            let name = names.file(*number);
+            self.change(|| self.bucket.delete(&name))?;
         }
         for (number, path) in (0..).zip(staged) {
+            let name = names.file(number);
             match self.bucket.location() {
                 Location::Directory(root) => {
-                    let name = root.join(names.file(number));
-                    rename(path, &name).map_err(cannot_write(&name))?;
+                    let name = root.join(name);
+                    self.change(|| async { rename(path, &name).map_err(cannot_write(&name)) })?;
                 }
                 Location::S3 { .. } => {
-                    self.runtime.block_on(self.bucket.put_file(&names.file(number), path))?;
+                    self.change(|| self.bucket.put_file(&name, path))?;
                     fs::remove_file(path).map_err(cannot_write(path))?;
                 }
             }
@@ -149,7 +157,25 @@ impl Destination {
 
     fn write(&self, name: &str, value: &impl Serialize) -> Result<(), Failure> {
         let text = serde_json::to_string_pretty(value).expect("all keys are strings") + "\n";
-        Ok(self.runtime.block_on(self.bucket.put(name, text.into()))?)
+        self.change(|| self.bucket.put(name, text.clone().into()))
+    }
+
+    /// Makes a change, unless another run has taken the place over.
+    fn change<E: Into<Failure>, F: Future<Output = Result<(), E>>>(
+        &self,
+        change: impl Fn() -> F,
+    ) -> Result<(), Failure> {
+        let change = || async { change().await.map_err(Into::into) };
+        match &self.lease {
+            Some(lease) => self.runtime.block_on(lease.hold(change)),
+            None => self.runtime.block_on(change()),
+        }
+    }
+}
+
+impl Drop for Destination {
+    fn drop(&mut self) {
+        self.lease.iter().for_each(|lease| self.runtime.block_on(lease.release()));
     }
 }
 
@@ -186,14 +212,15 @@ fn directory_of(tenant: &str) -> String {
     }
 }
 
-fn lock(directory: &Path) -> Result<File, Failure> {
+fn lock(directory: &Path) -> Result<Option<File>, Failure> {
     let file = File::open(directory).map_err(cannot_write(directory))?;
     match file.try_lock() {
         Err(TryLockError::WouldBlock) => {
             Err(Failure::NotDone(format!("another export writes to {}", directory.display())))
         }
+        Ok(()) => Ok(Some(file)),
         // Some network file systems cannot lock directories.
-        Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
+        Err(TryLockError::Error(_)) => Ok(None),
     }
 }
 
