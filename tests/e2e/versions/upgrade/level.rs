@@ -34,6 +34,20 @@ fn a_new_node_does_not_rise_while_a_seed_is_silent() {
 }
 
 #[test]
+fn a_restore_brings_no_deletion_that_the_previous_level_lacks() {
+    let _turn = Weight::Light.turn();
+    let risen = Mesh::start(1, &[]);
+    let place = risen.directory().join("backups");
+    risen.client(0).run("delete --text hunter2 --yes");
+    risen.client(0).run(&format!("backup --to {}", place.display()));
+    let node = NodePlan { seeds: vec![free_address().to_string()], ..NodePlan::new(risen.directory(), "late") }.start();
+    node.wait_unready("refuses connections");
+    let said = node.client().run_expecting(1, &format!("restore --retry-for 1ms --from {}", place.display()));
+    assert!(said.contains("is off until the level of the mesh rises"), "{said}");
+    assert_eq!(node.client().json("/loki/api/v1/delete"), json!([]));
+}
+
+#[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn the_level_rises_after_the_last_upgrade_and_then_refuses_the_previous_release() {
     let (previous, _turn) = (release_binary(PREVIOUS), Weight::Light.turn());

@@ -19,7 +19,7 @@ use logmesh_runtime::clock::Clock;
 use logmesh_runtime::policies::PolicyError;
 use logmesh_runtime::snapshot::{Snapshot, Stamp};
 
-use super::state::{put_all, restore_deletions, snapshot, wait_until};
+use super::state::{check_level, put_all, restore_deletions, snapshot, wait_until};
 use super::{TransferError, sources};
 use crate::archive::hours::{self, Held};
 use crate::archive::objects::StepError;
@@ -168,6 +168,7 @@ async fn add_held(services: &Services, held: &mut Held) -> Result<(), Obstacle> 
 /// Merges a state of this mesh, and returns whether it had news. Terms come first, because nodes forget deletions of hours that
 /// they do not keep.
 async fn merge(services: &Services, state: &Snapshot) -> Result<bool, TransferError> {
+    check_level(services, state.deletions.rows())?;
     let (table, now) = (services.policies.table(), Clock::timestamp());
     let is_new = |row: &&PolicyRow| !row.is_over(now) && table.row(&row.key).is_none_or(|known| !known.includes(row));
     let policies = Vec::from_iter(state.policies.rows().filter(is_new).cloned());

@@ -10,11 +10,12 @@ use std::time::Duration;
 use logmesh_api::transfer::{Pending, StateReport, StateRequest};
 use logmesh_protocol::archive::{ID_KEY, Role};
 use logmesh_protocol::deletion::{Deletion, ROWS_MAX};
+use logmesh_protocol::level::Feature;
 use logmesh_protocol::mesh_settings::{MeshSetting, MeshSettings};
 use logmesh_protocol::policy::{PolicyLimit, PolicyRow};
 use logmesh_protocol::replica::{Durability, Input, Replica};
 use logmesh_protocol::segment::Class;
-use logmesh_query::Masks;
+use logmesh_query::{Masks, Texts};
 use logmesh_runtime::announce::MESH_SETTINGS;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::policies::PolicyError;
@@ -83,6 +84,7 @@ pub async fn restore_state(
     let facts = facts(services, token, takeover.id.is_some(), role).await?;
     let mut plan = Plan::new(&snapshot(services).await?, takeover.state.as_ref().unwrap_or(backup), request, &facts);
     plan.report.notes.extend(takeover.notes.iter().cloned());
+    check_level(services, &plan.deletions)?;
     if plan.deletions_afterwards > ROWS_MAX {
         return Err(TransferError::Conflict(format!(
             "the mesh would have {} delete requests and erasures, more than the {ROWS_MAX} that it can apply; restore fewer \
@@ -146,6 +148,18 @@ async fn restore_retentions(services: &Services, turn: &Turn<'_>, plan: &mut Pla
     }
     wait_for_peers(services).await;
     Ok(())
+}
+
+/// Fails if a member may be unable to apply one of the deletions, and would show its records.
+pub(super) fn check_level<'a>(
+    services: &Services,
+    rows: impl IntoIterator<Item = &'a Deletion>,
+) -> Result<(), TransferError> {
+    if !rows.into_iter().any(|row| row.applies() && Texts::ignores_case(row)) {
+        return Ok(());
+    }
+    let required = services.mesh.level().require(Feature::TextsInAnyForm);
+    required.map_err(|off| TransferError::Conflict(format!("the saved state has the deletion of a text, and {off}")))
 }
 
 /// Adds deletions, and waits until they are durable on all live nodes.
