@@ -47,6 +47,12 @@ pub(super) async fn extents(State(app): State<SharedApp>, body: Body) -> Result<
     Ok(Body::from_stream(transfer::extents(app.services.clone(), bytes_max, wanted).map(Ok::<_, Infallible>)))
 }
 
+/// `POST /logmesh/v1/backup/archive`
+pub(super) async fn compare_archive(State(app): State<SharedApp>, body: Body) -> Result<Vec<u8>, Refused> {
+    let batches = decode(&read_whole(body, LARGE_BYTES_MAX as u64).await?).map_err(unreadable)?;
+    Ok(encode(&transfer::compare_archive(&app, &batches).await?))
+}
+
 /// `POST /logmesh/v1/restore/state?dry_run=…&archive=…`
 pub(super) async fn restore_state(
     State(app): State<SharedApp>,

@@ -12,10 +12,12 @@ mod takeover;
 use std::collections::BTreeMap;
 
 use logmesh_api::transfer::{ALWAYS, Batches, Inventory};
+use logmesh_bucket::Patience;
+use logmesh_protocol::archive::Hour;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::replica::Replica;
-use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::segment::{Class, SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_query::QueryError;
 use logmesh_runtime::mesh::Join;
@@ -30,6 +32,7 @@ pub use self::state::{Operator, restore_state, set_pending, snapshot};
 pub use self::store::store_object;
 pub(crate) use self::takeover::marker_of;
 pub use self::takeover::offer;
+use crate::archive::hours::{self, Held};
 use crate::changes::ChangeError;
 use crate::services::Services;
 
@@ -61,6 +64,19 @@ pub async fn inventory(services: &Services, is_for_restore: bool) -> Result<Inve
     }
     let archived = offloaded.hours.into_iter().map(|(hour, batches)| ((hour.class, hour.window), batches)).collect();
     Ok(Inventory { gaps, members, sources, copied, archived })
+}
+
+/// Returns those hours of a backup's batches of which the archive has further ones.
+pub async fn compare_archive(services: &Services, backup: &Batches) -> Result<Vec<(Class, Window)>, TransferError> {
+    let archive = services.archive.as_ref();
+    let archive = archive.ok_or_else(|| TransferError::Conflict("this node has no archive.location".to_owned()))?;
+    let mut held = Held::new();
+    backup.iter().for_each(|(id, seqs)| _ = held.entry(Hour::of(&id)).or_default().insert(id, seqs.clone()));
+    let bucket = archive.open().await.map_err(|error| TransferError::Unavailable(error.to_string()))?;
+    let (bucket, is_wanted) = (bucket.with_patience(Patience::QUICK), |hour| held.contains_key(&hour));
+    let found = hours::exceeding(&bucket, &archive.catalog, &is_wanted, &held).await;
+    let found = found.map_err(|error| TransferError::Unavailable(error.to_string()))?;
+    Ok(found.into_keys().map(|hour| (hour.class, hour.window)).collect())
 }
 
 /// Returns the live nodes that have batches of each segment, and whether others may have more.

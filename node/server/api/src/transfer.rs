@@ -245,6 +245,8 @@ pub const INVENTORY_PATH: &str = "/logmesh/v1/backup/inventory";
 pub const SNAPSHOT_PATH: &str = "/logmesh/v1/backup/state";
 /// `POST` the size at which the answer ends, and a list of [`Wanted`]: extents, each after its [`Head`].
 pub const EXTENTS_PATH: &str = "/logmesh/v1/backup/extents";
+/// `POST` the [`Batches`] of a backup: each [`Class`] and [`Window`] of them of which the archive has further batches.
+pub const COMPARE_PATH: &str = "/logmesh/v1/backup/archive";
 /// `POST` a framed [`StateRequest`] and a snapshot: a [`StateReport`]. With `dry_run=true`, nothing changes.
 /// `archive=take` confirms a takeover, and `archive=drill` rules it out.
 pub const STATE_PATH: &str = "/logmesh/v1/restore/state";

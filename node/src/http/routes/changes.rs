@@ -400,6 +400,10 @@ fn transfers() -> Vec<Route> {
             .about("Returns records for a backup.")
             .takes(BINARY)
             .gives(BINARY),
+        post(ADMIN, transfer::COMPARE_PATH, http::transfer::compare_archive, "compare_archive")
+            .about("Lists the hours of a backup of which the archive has more.")
+            .takes(BINARY)
+            .gives(BINARY),
         post(ON_MEMBER, transfer::STATE_PATH, http::transfer::restore_state, "restore_state")
             .about("Merges the state of a backup.")
             .takes(BINARY)

@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 
 use logmesh_api::hosts::{RESEND_PATH, Resending};
 use logmesh_api::transfer::{
-    self, ALWAYS, ArchiveOffer, Inventory, ObjectReport, Pending, StateReport, StateRequest, Wanted,
+    self, ALWAYS, ArchiveOffer, Batches, Inventory, ObjectReport, Pending, StateReport, StateRequest, Wanted,
 };
 use logmesh_bucket::BucketError;
 use logmesh_client::Failure;
 use logmesh_client::client::{Answer, Client, ClientError, Target};
 use logmesh_client::output::{printable, warn};
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::rfc3339;
 use logmesh_runtime::policies::restoring::Restoring;
@@ -86,6 +87,11 @@ impl Link {
     pub(crate) fn extents(&self, bytes_max: u64, wanted: &[Wanted]) -> Result<impl Read + use<>, Setback> {
         let answer = self.client.post_for_reader(transfer::EXTENTS_PATH, &transfer::encode(&(bytes_max, wanted)))?;
         answer.map_err(|answer| self.client.refused(answer.status.as_u16(), &answer.text()).into())
+    }
+
+    /// Returns those hours of `batches` of which the archive has further ones.
+    pub(crate) fn compare_archive(&self, batches: &Batches) -> Result<Vec<(Class, Window)>, Setback> {
+        self.decode(self.client.post(transfer::COMPARE_PATH, &[], &[BINARY], &transfer::encode(batches))?)
     }
 
     /// Merges a state into that of the mesh, and returns the changes.

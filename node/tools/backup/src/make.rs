@@ -45,7 +45,7 @@ pub struct Made {
     pub manifest: Manifest,
     /// The number of hours that have left the nodes for the archive.
     pub archived_hours: usize,
-    /// The number of those of which the backup has too few batches.
+    /// The number of those of which the archive has batches that the backup lacks, or may have.
     pub lacking_hours: usize,
 }
 
@@ -92,7 +92,8 @@ impl Making<'_> {
         gaps.extend(erase((site, &contents), &mut objects, &state.deletions, &applied)?.iter().map(|it| site.show(it)));
         objects.sort_by_key(|entry| (entry.name.window, entry.name));
         objects.dedup_by_key(|entry| entry.name);
-        let (archived_hours, lacking_hours) = (inventory.archived.len(), hours_only_archived(&inventory, &objects));
+        let (archived_hours, lacking_hours) =
+            (inventory.archived.len(), self.hours_only_archived(&inventory, &objects));
         let manifest = Manifest { gaps, members: inventory.members, state, objects, is_erased: true };
         let stamp = site.put_manifest(began, &manifest)?;
         if lock.is_none() {
@@ -229,6 +230,26 @@ impl Making<'_> {
         }
     }
 
+    /// Counts the archived hours that `objects` do not have whole. The numbers in the register cannot prove an hour whole:
+    /// the backup may have a batch that the nodes lost before its upload, and lack a late one.
+    fn hours_only_archived(&self, inventory: &Inventory, objects: &[Entry]) -> usize {
+        let copied = Vec::from_iter(objects.iter().filter(|it| inventory.archived.contains_key(&hour_of(&it.name))));
+        let hours = BTreeSet::from_iter(copied.iter().map(|entry| hour_of(&entry.name)));
+        let absent =
+            inventory.archived.iter().filter(|(hour, batches)| **batches > 0 && !hours.contains(*hour)).count();
+        if hours.is_empty() {
+            return absent;
+        }
+        // A failing archive must not delay the backup.
+        match self.link.compare_archive(&batches_of(copied)) {
+            Ok(partial) => absent + partial.len(),
+            Err(Setback::Passing(why) | Setback::Lasting(why)) => {
+                self.progress.warn(&format!("the archive was not compared, so all its hours count as left out: {why}"));
+                absent + hours.len()
+            }
+        }
+    }
+
     /// Withdraws the backup if a prune or a lifecycle rule takes one of its objects meanwhile. A prune writes its note and then
     /// lists the manifests. This backup has written its manifest and now reads the notes, so one of the two notices the other.
     fn check_objects(&self, stamp: &Stamp, manifest: &Manifest) -> Result<(), Failure> {
@@ -266,16 +287,6 @@ fn forgotten(previous: &Manifest, state: &Snapshot, objects: &[Entry]) -> Vec<De
     let windows: BTreeSet<Window> = objects.iter().map(|entry| entry.name.window).collect();
     let rows = previous.state.deletions.rows().filter(|row| state.deletions.row(row.id()).is_none());
     rows.filter(|row| windows.iter().any(|window| overlaps(*window, &row.range()))).cloned().collect()
-}
-
-/// The register has only numbers. A batch that a node still has may be a late one that it does not count, so only those that
-/// have left the nodes count. Even they prove nothing: the nodes may have lost one before its upload.
-fn hours_only_archived(inventory: &Inventory, objects: &[Entry]) -> usize {
-    let mut lacking = inventory.archived.clone();
-    for (id, seqs) in batches_of(objects).without(&inventory.held()).iter() {
-        lacking.entry((id.class(), id.window)).and_modify(|batches| *batches = batches.saturating_sub(seqs.len()));
-    }
-    lacking.values().filter(|batches| **batches > 0).count()
 }
 
 fn hour_of(name: &Name) -> (Class, Window) {

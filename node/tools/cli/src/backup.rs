@@ -142,9 +142,6 @@ impl Backup {
             if lacking_hours > 0 {
                 let hours = counted(lacking_hours, "hour");
                 say(&format!("It leaves out {hours} that only the archive has; back up its location, too.\n"));
-            } else if archived_hours > 0 {
-                let hours = counted(archived_hours, "archived hour");
-                say(&format!("It may lack late records of {hours}; back up the archive's location, too.\n"));
             }
         }
         manifest.gaps.iter().for_each(|gap| warn(&format!("the backup is incomplete: {}", printable(gap))));

@@ -34,9 +34,8 @@ fn archived_hours_come_back_in_place_or_onto_the_nodes() {
     });
     let said = run_to_end(node, &format!("backup --to {}", place.display())).ok();
     assert!(said.contains("leaves out 2 hours that only the archive has"), "{said}");
-    // Equal numbers of batches do not prove that they are the same ones.
-    let said = run_to_end(node, &next).ok();
-    assert!(said.contains("may lack late records of 2 archived hours") && !said.contains("leaves out"), "{said}");
+    let made = run_to_end(node, &format!("{next} --json")).json();
+    assert_eq!([&made["hours_in_archive"], &made["hours_only_in_archive"]], [2, 0]);
     let said = run_to_end(node, &full).ok();
     assert!(said.contains("earlier backups have 2 hours that a full one lacks"), "{said}");
     // Late records stay on the node, and must not pass for those that have left it.
@@ -68,4 +67,26 @@ fn archived_hours_come_back_in_place_or_onto_the_nodes() {
         let said = run_to_end(&plain.nodes[0], words).fails(1);
         assert!(said.contains(&format!("{}/: missing objects", lost.parent().unwrap().display())), "{said}");
     }
+}
+
+#[test]
+fn a_batch_that_was_lost_before_its_upload_does_not_pass_for_a_late_one() {
+    let _turn = Weight::Light.turn();
+    let (directory, now) = (tempfile::tempdir().unwrap(), now_nanos());
+    let [archive, place] = ["archive", "backups"].map(|name| directory.path().join(name));
+    let backup = |mesh: &Mesh| run_to_end(&mesh.nodes[0], &format!("backup --json --to {}", place.display())).json();
+    // The backup gets a batch of the hour from one mesh, and the archive another one from its successor.
+    let lost = Mesh::start(1, &[("LOGMESH_RETENTION", "365d")]);
+    push_requests(&lost.client(0), "default", "lost", now - 800 * HOUR, 1);
+    (0..3).for_each(|hour| push_hour(&lost.client(0), now, hour, 1));
+    backup(&lost);
+    let location = ("LOGMESH_ARCHIVE_LOCATION", archive.to_str().unwrap());
+    let mesh = Mesh::start(1, &[("LOGMESH_RETENTION", "2d"), location, ("LOGMESH_ARCHIVE_UPLOAD_AFTER", "1s")]);
+    run_to_end(&mesh.nodes[0], &format!("restore --records-only --since 1d --from {}", place.display())).ok();
+    run_to_end(&mesh.nodes[0], "retention set default --archive 365d").ok();
+    push_requests(&mesh.client(0), "default", "late", now - 800 * HOUR, 1);
+    eventually(LONG_TIMEOUT, "the old hour leaves the node", || {
+        (mesh.client(0).metric("logmesh_archive_offloaded_segments_total") >= Some(1.0)).then_some(())
+    });
+    assert_eq!(backup(&mesh)["hours_only_in_archive"], 1);
 }

@@ -1,6 +1,6 @@
-//! Finds the hours that the archive has, and that queries would miss because the register lacks them.
+//! Finds the hours of which the archive has more than the nodes or a backup.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use logmesh_bucket::Bucket;
 use logmesh_protocol::archive::{Batches, Hour};
@@ -20,19 +20,19 @@ pub(crate) struct Archived {
     has_damage: bool,
 }
 
-/// The batches on the nodes, by hour.
+/// The batches on the nodes or in a backup, by hour.
 pub(crate) type Held = BTreeMap<Hour, Batches>;
 
-/// Returns the hours that are not `registered`, and have batches that are not `held`.
-pub(crate) async fn unregistered(
+/// Returns the hours that are wanted, and have batches that are not `held`.
+pub(crate) async fn exceeding(
     bucket: &Bucket,
     catalog: &Catalog,
-    registered: &BTreeSet<Hour>,
+    is_wanted: &(dyn Fn(Hour) -> bool + Sync),
     held: &Held,
 ) -> Result<BTreeMap<Hour, Archived>, StepError> {
     let (mut found, traffic) = (BTreeMap::new(), Traffic::default());
     for class in classes(bucket).await? {
-        let is_open = |window: Window| !registered.contains(&Hour { class, window });
+        let is_open = |window: Window| is_wanted(Hour { class, window });
         let windows = days(bucket, class).await?.into_iter().flat_map(|day| day * 24..(day + 1) * 24).map(Window);
         let windows = Vec::from_iter(windows.filter(|window| is_open(*window)));
         for run in windows.chunk_by(|one, next| one.0 / LISTED_WINDOWS_MAX == next.0 / LISTED_WINDOWS_MAX) {

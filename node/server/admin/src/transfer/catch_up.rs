@@ -130,7 +130,7 @@ async fn read_hours(services: &Services, archive: &Archive) -> Result<(), Obstac
     add_held(services, &mut held).await?;
     let bucket = open(archive).await?;
     let known = BTreeSet::from_iter(registered(&services.policies.table()).into_iter().map(|(hour, _)| hour));
-    let found = hours::unregistered(&bucket, &archive.catalog, &known, &held).await?;
+    let found = hours::exceeding(&bucket, &archive.catalog, &|hour| !known.contains(&hour), &held).await?;
     if !found.is_empty() {
         // Nodes have accepted and uploaded further batches meanwhile.
         add_held(services, &mut held).await?;
