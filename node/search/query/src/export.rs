@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use logmesh_api::export::{Batches, Deletions, Hour, Hours, PageHead, Portion, range_of_hour};
+use logmesh_api::export::{Batches, DeletedTime, Deletions, Hour, Hours, PageHead, Portion, range_of_hour};
 use logmesh_logql::{Expr, LogExpr, Part, QueryParams, plan};
+use logmesh_protocol::deletion::DeletionTable;
 use logmesh_protocol::query::{Arrival, Claim, Completeness, Forwarded};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::clock::Clock;
+use logmesh_runtime::recorder::ALERTS_TENANT;
 use tokio::time::{Instant, sleep};
 
 use super::discarded::Lines;
@@ -55,7 +57,10 @@ impl QueryService {
         }
         hours.retain(|window, hour| !hour.portions.is_empty() && next.is_none_or(|next| *window < next));
         let (complete, warnings) = verdict(&Completeness { forwarded, ..listed });
-        Ok(Hours { hours: hours.into_values().collect(), next: next.map(|next| next.0), complete, warnings })
+        let tenant = tenant.to_owned();
+        let deletions = self.coordinator.mesh.ask(move |replica, _| deleted_times(replica.deletions(), &tenant, range));
+        let deletions = deletions.await.ok_or(QueryError::Stopping)?;
+        Ok(Hours { hours: hours.into_values().collect(), deletions, next: next.map(|next| next.0), complete, warnings })
     }
 
     /// Returns a page of rows. `range` must lie within one hour.
@@ -145,6 +150,19 @@ fn check_tenant(scope: &Scope, tenant: &str) -> Result<(), QueryError> {
         return Err(QueryError::invalid("parameter tenant: must be one of the tenants of the request"));
     }
     Ok(())
+}
+
+/// Returns the deletions that concern a tenant in `range`. A request has the id of its erasure, as in [`Deletions`].
+fn deleted_times(table: &DeletionTable, tenant: &str, range: TimeRange) -> BTreeMap<String, DeletedTime> {
+    let mut times = BTreeMap::new();
+    for row in table.rows().filter(|row| row.tenant == tenant || tenant == ALERTS_TENANT) {
+        let TimeRange { start, end } = if row.tenant == tenant { row.range() } else { row.reach() };
+        if start < range.end && range.start < end {
+            let time = DeletedTime { start: start.as_nanos(), end: end.as_nanos(), is_cancelled: true };
+            times.entry(row.erasure().id().to_string()).or_insert(time).is_cancelled &= !row.applies();
+        }
+    }
+    times
 }
 
 /// Returns whether an export may call itself complete, and its warnings.

@@ -30,12 +30,26 @@ pub struct Export {
 pub struct Hours {
     /// The hours that have batches, in order.
     pub hours: Vec<Hour>,
+    /// The deletions of the tenant that overlap with the range, by their ids. They also concern the hours that have expired.
+    pub deletions: BTreeMap<String, DeletedTime>,
     /// The first hour that the answer leaves out, if there are too many.
     pub next: Option<u32>,
     /// Whether no batches are missing.
     pub complete: bool,
     /// Why batches may be missing, and other warnings.
     pub warnings: Vec<String>,
+}
+
+/// The time that a deletion covers.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(default)]
+pub struct DeletedTime {
+    /// Its start, in nanoseconds.
+    pub start: i64,
+    /// The first time after it, in nanoseconds.
+    pub end: i64,
+    /// Whether the deletion was cancelled.
+    pub is_cancelled: bool,
 }
 
 /// The batches of one hour.

@@ -123,6 +123,32 @@ fn records_that_the_nodes_no_longer_have_stay() {
 }
 
 #[test]
+fn an_expired_hour_that_a_deletion_cannot_reach_is_incomplete() {
+    let _turn = Weight::Light.turn();
+    let (mesh, later) = (Mesh::start(1, &[]), Mesh::start(1, &[]));
+    let export = Export::new(&mesh, "out", QUERY);
+    push_lines(&mesh.client(0), "web", &[(hour(3), "secret"), (hour(2), "applied")]);
+    delete(&mesh.client(0), r#"{app="web"} |= "applied""#);
+    export.run(0, &[]);
+    // A mesh without the records stands for their expiry, and one without the deletion for its end.
+    let (client, expired) =
+        (later.client(0), Export { node: later.client(0).url(""), ..Export::new(&mesh, "out", QUERY) });
+    expired.run(0, &[]);
+    delete(&client, r#"{app="web"} |= "mistake""#);
+    assert!(expired.run(4, &[]).contains("deleted ones"));
+    let id = client.json("/loki/api/v1/delete")[0]["request_id"].as_str().unwrap().to_owned();
+    assert!(run_logmesh(&["delete", "--undo", &id, "--node", &expired.node]).0.success());
+    expired.run(0, &[]);
+    delete(&client, r#"{app="web"} |= "secret""#);
+    expired.run(4, &[]);
+    let empty = Mesh::start(1, &[]);
+    let forgotten = Export { node: empty.client(0).url(""), ..expired };
+    forgotten.run(4, &[]);
+    fs::remove_file(&forgotten.files()[0]).unwrap();
+    forgotten.run(0, &[]);
+}
+
+#[test]
 fn an_hour_that_moves_to_the_archive_stays_the_same() {
     let (_turn, directory) = (Weight::Light.turn(), tempfile::tempdir().unwrap());
     let location = directory.path().join("archive");

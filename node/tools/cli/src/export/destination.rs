@@ -9,6 +9,7 @@ use bytes::Bytes;
 use logmesh_bucket::{Bucket, BucketError, Location};
 use logmesh_export::Format;
 use logmesh_protocol::segment::Window;
+use logmesh_protocol::time::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
@@ -100,6 +101,17 @@ impl Destination {
 
     pub(super) fn state(&self, names: &HourNames) -> Result<Option<HourState>, Failure> {
         self.read(&names.state())
+    }
+
+    /// Returns the hours of a tenant that have a state.
+    pub(super) fn hours(&self, tenant: &str) -> Result<Vec<Window>, Failure> {
+        let listed = self.runtime.block_on(self.bucket.list(&format!("{OWN}/hours/{}", directory_of(tenant))))?;
+        let hour = |name: &str| {
+            let (date, hour) = name.strip_suffix(".state")?.rsplit_once("/date=")?.1.split_once('/')?;
+            let start: jiff::Timestamp = format!("{date}T{hour}:00:00Z").parse().ok()?;
+            Some(Window::of(Timestamp::from_nanos(start.as_nanosecond().try_into().ok()?)))
+        };
+        Ok(listed.iter().filter_map(|listed| hour(&listed.name)).collect())
     }
 
     pub(super) fn save_state(&self, names: &HourNames, state: &HourState) -> Result<(), Failure> {

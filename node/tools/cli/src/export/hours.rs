@@ -1,10 +1,11 @@
 //! Brings the files of each hour up to date. It never replaces files by ones that lack records which the mesh no longer has.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Write};
 use std::ops::ControlFlow;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use logmesh_api::export::{Batches, Deletions, Hour};
+use logmesh_api::export::{Batches, DeletedTime, Deletions, Hour};
 use logmesh_export::{ExportError, Files, Schema, Sorter};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::TimeRange;
@@ -24,6 +25,8 @@ pub(super) struct Exporter<'a> {
     file_bytes_max: u64,
     bar: ProgressBar,
     totals: Totals,
+    /// The deletions of the present tenant.
+    deletions: BTreeMap<String, DeletedTime>,
     /// Whether all answers so far were complete.
     is_complete: bool,
     warnings: Vec<String>,
@@ -62,8 +65,19 @@ impl<'a> Exporter<'a> {
         let style = ProgressStyle::with_template("{bar:20} {percent}% in {elapsed}: {wide_msg}")
             .expect("the template is sound");
         let bar = ProgressBar::new(0).with_style(style).with_finish(ProgressFinish::AndClear);
-        let (totals, warnings) = Default::default();
-        Self { source, destination, schema, manifest, file_bytes_max, bar, totals, is_complete: true, warnings }
+        let (totals, deletions, warnings) = Default::default();
+        Self {
+            source,
+            destination,
+            schema,
+            manifest,
+            file_bytes_max,
+            bar,
+            totals,
+            deletions,
+            is_complete: true,
+            warnings,
+        }
     }
 
     /// Exports all hours, and notes the result in the manifest.
@@ -72,14 +86,22 @@ impl<'a> Exporter<'a> {
         let hours = u64::from(Window::of(range.end).0 - first) + 1;
         self.bar.set_length(hours * tenants.len() as u64);
         for (tenants_done, tenant) in (0..).zip(tenants) {
+            let mut held = BTreeSet::new();
+            self.deletions.clear();
             source.hours(tenant, range, |listed| {
                 self.note_answer(listed.complete, listed.warnings);
+                self.deletions.extend(listed.deletions);
+                held.extend(listed.hours.iter().map(|hour| Window(hour.hour)));
                 for hour in &listed.hours {
                     self.bar.set_position(tenants_done * hours + u64::from(hour.hour.saturating_sub(first)));
                     self.export_hour(tenant, part_of(range, hour.hour), hour, listed.complete)?;
                 }
                 Ok(ControlFlow::Continue(()))
             })?;
+            let exported = self.destination.hours(tenant)?;
+            for hour in exported.into_iter().filter(|hour| hour.overlaps(&range) && !held.contains(hour)) {
+                self.check_expired(tenant, hour)?;
+            }
         }
         self.manifest.end(range, self.is_complete, self.warnings);
         Ok(self.totals)
@@ -111,10 +133,31 @@ impl<'a> Exporter<'a> {
         Ok(())
     }
 
+    /// Reports an exported hour that the mesh no longer has, if a later deletion may cover records of its files.
+    fn check_expired(&mut self, tenant: &str, hour: Window) -> Result<(), Failure> {
+        let names = HourNames::new(tenant, hour.0, self.manifest.format);
+        let state = self.destination.state(&names)?.filter(|it| it.seed == self.manifest.seed);
+        let Some(mut state) = state.filter(|it| it.files > 0 || it.is_replacing) else { return Ok(()) };
+        if state.note_unapplied(&self.deletions) {
+            self.destination.save_state(&names, &state)?;
+        } else if state.is_sound() {
+            return Ok(());
+        }
+        let is_outdated = !state.is_sound() && !self.destination.files(&names)?.is_empty();
+        if is_outdated {
+            self.warn_of_outdated(tenant, hour);
+        }
+        self.manifest.note(tenant, hour.0, !is_outdated);
+        Ok(())
+    }
+
     /// Writes an hour again if it may have changed. Returns its state.
-    fn update(&mut self, task: &Task<'_>, old: HourState) -> Result<HourState, Failure> {
+    fn update(&mut self, task: &Task<'_>, mut old: HourState) -> Result<HourState, Failure> {
         let held = batches_of(task.listed, |_| true);
         let has_expired = old.needs_more_than(&held);
+        if has_expired && old.note_unapplied(&self.deletions) {
+            self.destination.save_state(&task.names, &old)?;
+        }
         let is_outdated = old.is_outdated(task.wanted.range, &task.listed.deletions, has_expired);
         let late = match is_outdated || task.files.len() as u64 != old.files {
             true => None,
@@ -216,13 +259,17 @@ impl<'a> Exporter<'a> {
 
     /// Leaves the files of a changed hour, because new ones would lack some of their records.
     fn keep_outdated(&mut self, task: &Task<'_>, old: HourState) -> HourState {
-        let (tenant, start) = (task.wanted.tenant, rfc3339(Window(task.listed.hour).start()));
+        self.warn_of_outdated(task.wanted.tenant, Window(task.listed.hour));
+        HourState { complete: false, ..old }
+    }
+
+    fn warn_of_outdated(&mut self, tenant: &str, hour: Window) {
         let warning = format!(
-            "the files of {tenant} for the hour from {start} may be outdated, but stay, because the mesh lacks some of their \
-             records now; if these have expired, remove the files to export the rest"
+            "the files of {tenant} for the hour from {} may lack records or have deleted ones, but stay, because the mesh lacks \
+             records of them now; if these have expired, remove the files to export the rest",
+            rfc3339(hour.start())
         );
         self.note_answer(false, vec![warning]);
-        HourState { complete: false, ..old }
     }
 
     fn note_answer(&mut self, is_complete: bool, warnings: Vec<String>) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logmesh_api::export::{Batches, Deletions};
+use logmesh_api::export::{Batches, DeletedTime, Deletions};
 use logmesh_export::{Column, Format};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -56,6 +56,9 @@ pub(super) struct HourState {
     pub(super) misfits: BTreeMap<String, u64>,
     /// The deletions that were applied.
     pub(super) deletions: Deletions,
+    /// Later deletions that were not applied, because the mesh lacked records of the files. The mesh forgets them in time.
+    #[serde(default)]
+    pub(super) unapplied: BTreeSet<String>,
     /// The batches that were searched.
     pub(super) searched: Batches,
     /// Those of them whose pages had records.
@@ -122,6 +125,21 @@ impl HourState {
         !self.sources.without(batches).is_empty()
     }
 
+    /// Updates [`HourState::unapplied`] from the deletions that the mesh knows. Returns whether it has changed.
+    pub(super) fn note_unapplied(&mut self, deletions: &BTreeMap<String, DeletedTime>) -> bool {
+        let mut has_changed = false;
+        for (id, time) in deletions.iter().filter(|(_, time)| time.start < self.end && self.start < time.end) {
+            let is_unapplied = !time.is_cancelled && !self.deletions.ids.contains(id);
+            has_changed |= if is_unapplied { self.unapplied.insert(id.clone()) } else { self.unapplied.remove(id) };
+        }
+        has_changed
+    }
+
+    /// Returns whether the files had all records when they were written, and no deletion is known to have missed them.
+    pub(super) fn is_sound(&self) -> bool {
+        self.complete && !self.is_replacing && self.unapplied.is_empty()
+    }
+
     /// Returns whether the files may be wrong for this range and these deletions, apart from late records. If the records
     /// have expired, deletions disappear without being cancelled.
     pub(super) fn is_outdated(&self, range: TimeRange, deletions: &Deletions, has_expired: bool) -> bool {
@@ -129,7 +147,7 @@ impl HourState {
             true => !deletions.ids.is_subset(&self.deletions.ids),
             false => *deletions != self.deletions || deletions.is_unsettled,
         };
-        !self.complete || self.is_replacing || range != self.range() || has_other_deletions
+        !self.is_sound() || range != self.range() || has_other_deletions
     }
 }
 
