@@ -58,7 +58,11 @@ impl Index {
             return Err(BlockError::Damaged);
         }
         let input = &mut rest.strip_prefix(&[VERSION]).ok_or(BlockError::Damaged)?;
-        let blocks = (0..block_count).map(|_| Summary::take(input)).collect::<Result<_, _>>()?;
+        let mut blocks: Vec<_> = (0..block_count).map(|_| Summary::take(input)).collect::<Result<_, _>>()?;
+        // The keys of release 393e3fe lack the words in which a URL escapes letters, so they must exclude no block.
+        if !blocks.iter().any(Summary::has_decoded_keys) {
+            blocks.iter_mut().for_each(|block| block.kinds = 0);
+        }
         let grams = Set::take(input, block_count, head.len())?;
         let ids = Set::take(input, block_count, grams.range().end)?;
         let values = Set::take(input, block_count, ids.range().end)?;
@@ -88,7 +92,8 @@ impl Index {
 struct Summary {
     /// A bit for each [`Kind`] whose keys are all in their set. Keys that would take too much space are left out.
     kinds: u8,
-    /// A bit for each of [`terms::FOLDED`] that occurs in the block, and the result of [`lacks`] for each spelling that does not.
+    /// A bit for each of [`terms::FOLDED`] that occurs in the block, the result of [`lacks`] for each spelling that does not,
+    /// and [`DECODED`].
     folded: u8,
     /// The length of the longest id.
     longest: usize,
@@ -96,6 +101,12 @@ struct Summary {
 }
 
 impl Summary {
+    /// Whether the keys certainly cover the decoded form of escaped letters. The releases before [`DECODED`] show it only by
+    /// junctions and spellings, which 393e3fe has not written.
+    fn has_decoded_keys(&self) -> bool {
+        self.folded >> terms::FOLDED.len() != 0 || self.kinds & Kind::Junction.bit() != 0
+    }
+
     fn put(&self, out: &mut Vec<u8>) {
         out.extend([self.kinds, self.folded]);
         put_u64(out, self.longest as u64);
@@ -161,6 +172,8 @@ pub const SETS: usize = 3;
 /// The index of the set with the ids.
 pub const ID_SET: usize = 1;
 
+/// The bit of [`Summary::folded`] that every block has since release 0.4.0.
+const DECODED: u8 = 1 << 7;
 /// Version of the format.
 const VERSION: u8 = 2;
 

@@ -184,10 +184,7 @@ impl BlockEntry {
             entry.repeated = (0..take_count(input)?).map(|_| take_u32(input)).collect::<Result<_, _>>()?;
             entry.tally = Tally::take(input, count)?;
         }
-        if layout.is_old() {
-            // Any row may have escaped letters.
-            entry.sections.insert(Tag::EscapedRows, vec![0]);
-        } else {
+        if !layout.is_old() {
             (entry.has_identical_repeats, entry.sections) = (take_u32(input)? == 1, Sections::take(input)?);
         }
         let fits = rows > 0 && entry.repeated.is_sorted() && entry.repeated.last().is_none_or(|last| *last < rows);

@@ -24,6 +24,8 @@ pub(crate) enum Tag {
     Slices = 12,
     /// The size of the lines in each cell of a block's [tally](crate::tally).
     TallySizes = 13,
+    /// A zero, which says that a block has no escaped letters, see [`crate::escaped_rows`].
+    NoEscapedRows = 14,
 }
 
 impl Sections {

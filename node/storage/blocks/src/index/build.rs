@@ -164,6 +164,7 @@ impl IndexBuilder {
         {
             summary.folded |= if std::mem::take(has) { 0 } else { lacks(spelling) };
         }
+        summary.folded |= super::DECODED;
         self.summaries.push(summary);
         self.sets.iter_mut().zip(keys).for_each(|(set, keys)| set.push(keys));
         self.stored_bytes += stored_bytes;

@@ -100,6 +100,18 @@ fn ids_values_addresses_and_words_exclude_most_blocks() {
 }
 
 #[test]
+fn the_keys_of_release_393e3fe_exclude_no_block() {
+    // Its blocks have no bits for spellings. Neither does this one, which has both.
+    let mut stored = Stored::new(&[vec!["\x1b[31mred a='b c' d=[e f]".to_owned()]], false);
+    assert!(stored.candidates(&text("admin")).is_empty());
+    let (checksum, head) = stored.0.bytes[..stored.0.head_bytes].split_at_mut(8);
+    let [_version, _kinds, folded, ..] = head else { panic!() };
+    *folded = 0;
+    checksum.copy_from_slice(&XxHash3_64::oneshot(head).to_le_bytes());
+    assert_eq!(stored.candidates(&text("admin")), [0]);
+}
+
+#[test]
 fn a_phrase_of_common_words_excludes_most_blocks() {
     for form in ["@ #", r#"{"log":"@ #\n"}"#] {
         let line = |number, id| {
