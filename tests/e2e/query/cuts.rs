@@ -98,6 +98,24 @@ fn a_missed_entry_looks_like_a_live_one() {
 }
 
 #[test]
+fn a_tail_tells_apart_entries_that_differ_only_in_their_metadata() {
+    let _turn = Weight::Light.turn();
+    let (mut mesh, now) = (Mesh::start(1, &[]), now_nanos());
+    let client = mesh.client(0);
+    let push =
+        |user: &str| client.push(&json!({ "app": "shop" }), [json!([now.to_string(), "same", { "user": user }])]);
+    push("ann");
+    let tail = Tailing::start(&mesh, &[SHOP, "--output", "jsonl"]);
+    tail.wait_for("ann");
+    tail.signal("STOP");
+    mesh.nodes[0].kill9();
+    mesh.nodes[0].restart();
+    push("bob");
+    tail.signal("CONT");
+    assert_eq!(tail.wait_for("bob").lines().count(), 2);
+}
+
+#[test]
 fn any_node_continues_a_cursor_and_names_what_it_cannot_deliver() {
     let _turn = Weight::Light.turn();
     let (mut mesh, now) = (Mesh::start(2, &[("LOGMESH_COPIES", "1")]), now_nanos());

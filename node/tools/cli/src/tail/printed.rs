@@ -5,12 +5,13 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 
 use logmesh_api::missed::MissedEntry;
+use logmesh_protocol::record::DETECTED_LEVEL;
 
 /// The entries that a source may yet repeat.
 #[derive(Default)]
 pub(super) struct Printed {
     hasher: RandomState,
-    /// By the hash of the time, the stream and the line.
+    /// By the hash of the time, the line and the [`values`].
     counts: HashMap<u64, Counts>,
     /// The entries that the connection has brought since the last complete round, the oldest first.
     unconfirmed: VecDeque<u64>,
@@ -38,7 +39,7 @@ impl Printed {
     /// Notes an entry of the connection, which has no key, or of a round. Returns false if it is printed already.
     pub(super) fn is_new(&mut self, entry: &MissedEntry) -> bool {
         let (hash, is_live) =
-            (self.hasher.hash_one((&entry.timestamp, &entry.stream, &entry.line)), entry.key.is_empty());
+            (self.hasher.hash_one((&entry.timestamp, &entry.line, values(entry))), entry.key.is_empty());
         let counts = self.counts.entry(hash).or_insert_with(|| {
             if is_live { &mut self.unconfirmed } else { &mut self.recent }.push_back(hash);
             Counts::default()
@@ -78,6 +79,13 @@ impl Printed {
     }
 }
 
+/// Returns the labels, the metadata and the fields of an entry in one set, because the two sources divide them differently.
+/// Leaves out the level, which two nodes can detect differently.
+fn values(entry: &MissedEntry) -> BTreeSet<(&String, &String)> {
+    let all = entry.stream.iter().chain(&entry.metadata).chain(&entry.parsed);
+    all.filter(|(name, value)| !name.starts_with(DETECTED_LEVEL) && !value.is_empty()).collect()
+}
+
 /// Maximum unconfirmed entries, and maximum others. Each takes up to 400 bytes.
 pub(super) const ENTRIES_MAX: usize = 100_000;
 
@@ -99,6 +107,19 @@ mod tests {
         let round = are_new(printed, [(3, "a"), (4, "a"), (5, "a"), (5, "a"), (5, "b"), (5, "c"), (6, "a")]);
         assert_eq!(round, [true, false, false, false, false, true, true]);
         assert_eq!(are_new(printed, [(5, ""), (6, ""), (7, "")]), [false, false, true]);
+    }
+
+    #[test]
+    fn entries_that_differ_only_in_their_metadata_are_told_apart() {
+        let pairs = |user: &str, level: &str| {
+            [("user", user), (DETECTED_LEVEL, level)].map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+        };
+        let printed = &mut Printed::default();
+        assert!(printed.is_new(&MissedEntry { metadata: pairs("ann", "info"), ..MissedEntry::default() }));
+        printed.on_connected();
+        let missed =
+            |user: &str| MissedEntry { parsed: pairs(user, "warn"), key: user.to_owned(), ..MissedEntry::default() };
+        assert_eq!(["bo", "ann"].map(|user| printed.is_new(&missed(user))), [true, false]);
     }
 
     #[test]
