@@ -4,9 +4,10 @@ use std::fs;
 
 use serde_json::{Value, json};
 
+use super::routes::history;
 use crate::access::tokens::create;
 use crate::harness::webhook::Webhook;
-use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_nanos, shifted_clock};
 
 #[test]
 fn a_team_sees_and_silences_only_the_rules_that_it_was_given() {
@@ -147,7 +148,7 @@ fn a_team_fills_only_its_own_quotas_and_histories() {
 }
 
 #[test]
-fn the_log_says_how_many_changes_the_history_leaves_out() {
+fn the_history_says_how_many_changes_it_leaves_out() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_QUERY_SERIES_MAX", "2000")]);
     let admin = mesh.client(0);
@@ -166,6 +167,25 @@ fn the_log_says_how_many_changes_the_history_leaves_out() {
         mesh.nodes[0].log().lines().find(|line| line.contains("leaves out changes")).map(str::to_owned)
     });
     assert!(line.contains("count=200"), "{line}");
+    let is_gap = |event: &Value| event["state"] == "omitted";
+    let gap = eventually(LONG_TIMEOUT, "the event", || history(&admin, "A").into_iter().find(is_gap));
+    assert_eq!(gap["value"], "2e+02");
+}
+
+#[test]
+fn the_history_says_how_many_evaluations_were_skipped() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start(1, &[]);
+    let (admin, rule) = (mesh.client(0), named(&json!({ "expr": "vector(1)" })));
+    assert_eq!(post(&admin, RULES, &json!({ "name": "g", "interval": "1s", "rules": [rule] })).status, 202);
+    eventually(LONG_TIMEOUT, "the alert", || history(&admin, "A").pop());
+    let node = &mut mesh.nodes[0];
+    node.terminate();
+    node.plan.settings.extend(shifted_clock((now_nanos() / 1_000_000_000) as i64 + 120));
+    node.restart();
+    let is_gap = |event: &Value| event["state"] == "skipped";
+    let gap = eventually(LONG_TIMEOUT, "the event", || history(&admin, "A").into_iter().find(is_gap));
+    assert!(gap["value"].as_str().unwrap().parse::<f64>().unwrap() >= 30.0, "{gap}");
 }
 
 /// Returns a mesh, its admin, two teams, and a client without a selector.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use logmesh_api::alerts::states::{Event, show_value};
 use logmesh_logql::{LabelFilter, LogExpr, MatchOp, Matcher, QueryParams, Selector, Stage};
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Completeness, Doubt};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_query::{Deleted, QueryError, QueryService, Quoted, Scope};
 use logmesh_runtime::clock::rfc3339;
@@ -41,6 +41,14 @@ pub struct Wanted<'a> {
     pub limit: u32,
 }
 
+/// The number of things that the history of a rule lacks.
+pub(super) enum Gap {
+    /// The changes of one evaluation beyond [`CHANGES_MAX`].
+    Changes(usize),
+    /// The evaluations that were skipped.
+    Evaluations(u64),
+}
+
 impl History {
     /// Records the changes of an evaluation. Never waits.
     pub(super) fn record(&self, group: &StoredGroup, rule: &str, at: Timestamp, changes: Vec<Change>) {
@@ -48,6 +56,7 @@ impl History {
         if changes.len() > CHANGES_MAX {
             let (tenant, count) = (tenant_name(&group.tenant), changes.len() - CHANGES_MAX);
             warn!(tenant, rule, count, "the history leaves out changes of a rule, because they are too many");
+            self.record_gap(group, rule, at, Gap::Changes(count));
         }
         for Change { phase, mut alert } in changes.into_iter().take(CHANGES_MAX) {
             alert.strip_if(|quoted| masks.erases(quoted));
@@ -57,25 +66,44 @@ impl History {
                 bytes += text.len();
                 bytes <= ANNOTATIONS_BYTES_MAX
             });
-            let event = Event {
-                time: rfc3339(at),
-                namespace: group.namespace.clone(),
-                group: group.spec.name.clone(),
-                rule: rule.to_owned(),
-                state: phase.name().to_owned(),
-                labels: alert.labels,
-                annotations: alert.annotations,
-                value: show_value(alert.value),
-                node: self.node.clone(),
-            };
+            let (state, value) = (phase.name().to_owned(), show_value(alert.value));
+            let (labels, annotations) = (alert.labels, alert.annotations);
+            let event = Event { state, labels, annotations, value, ..self.event(group, rule, at) };
             let level = if phase == Phase::Firing { Level::Warn } else { Level::Info };
-            let line = serde_json::to_string(&event).expect("plain fields can be written as JSON");
-            let mut record = OwnRecord::new(level, phase.name(), String::new()).with_details(line).with("rule", rule);
+            let mut record = record_of(group, &event, level);
             if let Some(quoted) = &alert.quoted {
                 record = record.with(Quoted::NAME, serde_json::json!(quoted));
             }
-            let owner = id_of(&group.tenant, group.selector.as_deref(), "");
-            self.recorder.record(record.with("tenant", tenant_name(&group.tenant)).with("owner", owner));
+            self.recorder.record(record);
+        }
+    }
+
+    /// Records that the history of a rule lacks something. Never waits.
+    pub(super) fn record_gap(&self, group: &StoredGroup, rule: &str, at: Timestamp, gap: Gap) {
+        let (state, count, summary) = match gap {
+            Gap::Changes(count) => ("omitted", count as u64, "changes of this evaluation that are not listed"),
+            Gap::Evaluations(count) => ("skipped", count, "evaluations before this one that were too late"),
+        };
+        let event = Event {
+            state: state.to_owned(),
+            labels: [("alertname".to_owned(), rule.to_owned())].into(),
+            annotations: [("summary".to_owned(), format!("{summary}: {count}"))].into(),
+            value: show_value(count as f64),
+            ..self.event(group, rule, at)
+        };
+        self.recorder.record(record_of(group, &event, Level::Warn));
+    }
+
+    /// Returns the fields that all events of an evaluation share.
+    fn event(&self, group: &StoredGroup, rule: &str, at: Timestamp) -> Event {
+        let (namespace, group) = (group.namespace.clone(), group.spec.name.clone());
+        Event {
+            time: rfc3339(at),
+            namespace,
+            group,
+            rule: rule.to_owned(),
+            node: self.node.clone(),
+            ..Event::default()
         }
     }
 }
@@ -92,14 +120,20 @@ pub async fn read(queries: &QueryService, wanted: Wanted<'_>) -> Result<(Vec<Eve
     let visible =
         Matcher { op: MatchOp::Match, ..is(name, &Vec::from_iter(scope.tenants.iter().map(of_tenant)).join("|")) };
     let filters = [visible].into_iter().chain(rule.map(|rule| is("rule", rule)));
-    let stages = filters.map(|matcher| Stage::LabelFilter(LabelFilter::Text(matcher))).collect();
+    // The recorder does not know whose events it has dropped.
+    let dropped = Box::new(LabelFilter::Text(is("event", "dropped")));
+    let or_dropped = |matcher| LabelFilter::Or(Box::new(LabelFilter::Text(matcher)), dropped.clone());
+    let stages = filters.map(or_dropped).map(Stage::LabelFilter).collect();
     let log = LogExpr { selector: Selector { matchers: vec![is("service_name", "logmesh")] }, stages };
     let mut reserved = Scope::new(vec![ALERTS_TENANT.to_owned()], None);
     reserved.charged = scope.charged;
     let params = QueryParams { limit, ..QueryParams::range(range.start, range.end, Duration::from_secs(1)) };
-    let (streams, completeness) = queries.read_streams(&reserved, log, &params).await?;
+    let (streams, mut completeness) = queries.read_streams(&reserved, log, &params).await?;
     let entries = streams.iter().flat_map(|stream| &stream.entries);
-    let mut events: Vec<Event> = entries.filter_map(|entry| serde_json::from_str(&entry.line).ok()).collect();
+    let mut events: Vec<Event> = entries.clone().filter_map(|entry| serde_json::from_str(&entry.line).ok()).collect();
+    if events.len() < entries.count() {
+        completeness.note_doubt(Doubt::Unsearched, "changes may be missing, because a node had too many at once");
+    }
     events.sort_by_cached_key(|event| std::cmp::Reverse(event.time.parse::<jiff::Timestamp>().ok()));
     // A takeover or a partition can evaluate the same time twice.
     let mut seen = BTreeSet::new();
@@ -107,6 +141,12 @@ pub async fn read(queries: &QueryService, wanted: Wanted<'_>) -> Result<(Vec<Eve
         seen.insert(serde_json::json!([time, namespace, group, state, labels]).to_string())
     });
     Ok((events, completeness))
+}
+
+fn record_of(group: &StoredGroup, event: &Event, level: Level) -> OwnRecord {
+    let line = serde_json::to_string(event).expect("plain fields can be written as JSON");
+    let record = OwnRecord::new(level, &event.state, String::new()).with_details(line).with("rule", &event.rule);
+    record.with("tenant", tenant_name(&group.tenant)).with("owner", id_of(&group.tenant, group.selector.as_deref(), ""))
 }
 
 fn tenant_name(tenant: &str) -> &str {

@@ -93,8 +93,8 @@ export interface RuleSpec extends Partial<Source> {
   annotations?: Labels;
 }
 
-/** A change of the state of an alert. */
-export type Change = Narrow<api.Event, { state: State | "resolved" }>;
+/** A change of the state of an alert, or a gap in the history of a rule. */
+export type Change = Narrow<api.Event, { state: State | "resolved" | "omitted" | "skipped" }>;
 type History = Narrow<api.Answers["GET alerts/history"], { events: Change[] }>;
 
 /** A time in which an alert would have fired. */

@@ -49,7 +49,7 @@ export function History({ rules, only, showAll, isWanted }: HistoryProps): VNode
       </header>
       <Problem text={error && `the history cannot be read: ${error}`} />
       {reply && !reply.data.completeness.complete && (
-        <p class="note lacking">The changes on nodes that do not answer may be missing.</p>
+        <p class="note lacking">Some changes may be missing.</p>
       )}
       {reply && !changes.length && (
         <p class="note">{all.length ? "No change matches." : "No alert has changed its state."}</p>
@@ -68,6 +68,7 @@ function Entry({ change, rules }: { change: Change; rules: Rule[] }): VNode {
     ({ name, group }) => name === change.rule && group.name === change.group && group.file === change.namespace,
   );
   const isOn = state === "firing" || state === "pending";
+  const hasSummary = state !== "resolved" && state !== "inactive";
   const since = time - (state === "firing" ? 1000 * (rule?.duration ?? 0) : 0);
   const lines = rule && isOn ? placeOfAlert(rule, labels, since, Math.min(Date.now(), time + AFTER)) : null;
   return (
@@ -76,7 +77,7 @@ function Entry({ change, rules }: { change: Change; rules: Rule[] }): VNode {
       <div class="what">
         <span>
           <bdi class="name">{cut(change.rule)}</bdi> <Pairs labels={labels} />{" "}
-          {isOn && annotations?.summary && <bdi class="dim">{cut(annotations.summary)}</bdi>}
+          {hasSummary && annotations?.summary && <bdi class="dim">{cut(annotations.summary)}</bdi>}
         </span>
       </div>
       <span class="when">

@@ -16,6 +16,7 @@ use tracing::warn;
 use super::memory::GroupState;
 use super::{Loaded, Ruler, alerting, recording};
 use crate::alert::Observation;
+use crate::history::Gap;
 use crate::rule::Group;
 
 /// A turn in progress.
@@ -72,6 +73,9 @@ impl<'a> Evaluation<'a> {
             if count > 0 {
                 let (tenant, group) = (&self.loaded.stored.tenant, &self.loaded.stored.spec.name);
                 warn!(%tenant, %group, count, "evaluations of a group of rules were skipped, because they were too late");
+                for rule in state.rules.iter().filter(|rule| rule.is_alert) {
+                    self.ruler.parts.history.record_gap(&self.loaded.stored, &rule.name, at, Gap::Evaluations(count));
+                }
             }
             state.at = Some(at);
         }

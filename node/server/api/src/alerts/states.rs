@@ -118,7 +118,8 @@ pub struct Event {
     pub group: String,
     /// The name of the rule.
     pub rule: String,
-    /// `pending`, `firing`, `resolved`, or `inactive` if the alert has ended without firing.
+    /// `pending`, `firing`, `resolved`, or `inactive` if the alert has ended without firing. `omitted` and `skipped` stand for
+    /// changes and evaluations that the history lacks, and `value` is their number.
     pub state: String,
     /// The labels of the alert.
     pub labels: BTreeMap<String, String>,

@@ -84,5 +84,7 @@ fn show_rule(rule: &RuleStatus) -> String {
 }
 
 fn show_event(event: &Event) -> String {
-    format!("{} {} {} {}", name(&event.time), name(&event.rule), name(&event.state), pairs(&event.labels))
+    let is_gap = matches!(event.state.as_str(), "omitted" | "skipped");
+    let details = pairs(if is_gap { &event.annotations } else { &event.labels });
+    format!("{} {} {} {details}", name(&event.time), name(&event.rule), name(&event.state))
 }
