@@ -148,6 +148,20 @@ fn a_team_fills_only_its_own_quotas_and_histories() {
 }
 
 #[test]
+fn the_node_marks_the_alerts_that_a_regular_expression_silences() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let admin = mesh.client(0);
+    let rules = ["Disk", "Other"].map(|name| json!({ "alert": name, "expr": "vector(1)" }));
+    assert_eq!(post(&admin, RULES, &json!({ "name": "g", "interval": "1s", "rules": rules })).status, 202);
+    admin.run("alerts silence add {alertname=~\"D.+\"}");
+    let alerts = eventually(LONG_TIMEOUT, "both alerts", || {
+        Some(admin.json("/prometheus/api/v1/alerts")["data"]["alerts"].take()).filter(|all| all[1].is_object())
+    });
+    assert_eq!([0, 1].map(|at| alerts[at]["silenced"] == true), [true, false], "{alerts}");
+}
+
+#[test]
 fn the_history_says_how_many_changes_it_leaves_out() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_QUERY_SERIES_MAX", "2000")]);

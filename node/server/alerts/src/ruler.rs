@@ -44,6 +44,7 @@ use super::duties::{Duties, Evaluate, Turn};
 use super::history::History;
 use super::rule::Group;
 use super::rule::kept::is_kept;
+use super::silences::Silences;
 
 /// Evaluates the groups that are this node's duty.
 pub struct Ruler {
@@ -54,6 +55,8 @@ pub struct Ruler {
     /// Limits the queries of all rules, so that they leave room for those of people.
     permits: Semaphore,
     built_in_changed: Notify,
+    /// The silences as of the last request for states.
+    silences: Mutex<Silences>,
 }
 
 /// The surroundings of a ruler.
@@ -93,6 +96,7 @@ impl Ruler {
             remembered: Mutex::default(),
             permits,
             built_in_changed: Notify::new(),
+            silences: Mutex::default(),
         }
     }
 
@@ -178,12 +182,22 @@ impl Ruler {
         };
         let found = futures::future::join_all(catalog::SOURCES.map(of_source)).await;
         let states: BTreeMap<_, _> = found.into_iter().flatten().collect();
-        let masks = self.masks();
+        let (masks, silences, now) = (self.masks(), self.silences(), Clock::timestamp());
         let status = move |group: Arc<Loaded>| {
             let state = states.get(&group.id).map(|(_, bytes)| GroupState::of(&group.stored, bytes).shown(&masks));
-            status::of_group(&group, state.unwrap_or_default())
+            let mut status = status::of_group(&group, state.unwrap_or_default());
+            let is_silenced = silences.of_group(&group.stored.tenant, group.stored.selector.as_deref(), now);
+            let alerts = status.rules.iter_mut().flat_map(|rule| &mut rule.alerting).flat_map(|it| &mut it.alerts);
+            alerts.for_each(|alert| alert.silenced = is_silenced(&alert.labels));
+            status
         };
         blocking(move || groups.into_iter().map(status).collect()).await
+    }
+
+    fn silences(&self) -> Silences {
+        let (table, mut known) = (self.parts.policies.borrow().clone(), self.silences.lock());
+        *known = known.updated(&table, Clock::timestamp());
+        known.clone()
     }
 
     /// Evaluates a group, and returns its next state.

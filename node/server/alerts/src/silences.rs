@@ -20,7 +20,7 @@ use super::rule::Rule;
 use super::ruler::Loaded;
 
 /// The compiled silences.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Silences(Vec<Arc<Compiled>>);
 
 struct Compiled {
@@ -45,13 +45,16 @@ impl Silences {
 
     /// Returns a function that tells whether an alert of `notice` with some labels is silenced.
     pub(crate) fn of(&self, notice: &Notice, now: Timestamp) -> impl Fn(&Pairs) -> bool {
+        self.of_group(&notice.group.tenant, notice.selector.as_deref(), now)
+    }
+
+    /// Like [`Silences::of`], for the alerts of a group with this tenant and selector.
+    pub(crate) fn of_group(&self, tenant: &str, selector: Option<&str>, now: Timestamp) -> impl Fn(&Pairs) -> bool {
         let applies = |Compiled { silence, until, .. }: &Compiled| {
-            let tenant = &notice.group.tenant;
-            let is_tenant = if tenant.is_empty() { silence.covers_mesh } else { silence.tenant == *tenant };
+            let is_tenant = if tenant.is_empty() { silence.covers_mesh } else { silence.tenant == tenant };
             is_tenant
                 && now < *until
-                && (silence.selector.is_none()
-                    || is_same_selector(silence.selector.as_deref(), notice.selector.as_deref()))
+                && (silence.selector.is_none() || is_same_selector(silence.selector.as_deref(), selector))
         };
         let applying: Vec<_> = self.0.iter().filter(|compiled| applies(compiled)).collect();
         move |labels| applying.iter().any(|compiled| compiled.matchers.matches(labels))

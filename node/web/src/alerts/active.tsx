@@ -6,9 +6,9 @@ import { keyOf } from "../metric";
 import { addressFor, go, type Place } from "../search";
 import { scaleOfQuery } from "../typed";
 import { write } from "../units";
-import type { Alert, Rule, Silence } from "./api";
+import type { Alert, Rule } from "./api";
 import { ago, Badge, cut, Pairs, Rows } from "./parts";
-import { coverageOf, SilenceButton } from "./silences";
+import { SilenceButton } from "./silences";
 import { placeOfAlert } from "./source";
 
 export interface Active extends Alert {
@@ -21,29 +21,20 @@ export const alertsOf = (rules: Rule[]): Active[] =>
     .flatMap(rule => (rule.alerts ?? []).map(alert => ({ ...alert, rule })))
     .sort((a, b) => a.state.localeCompare(b.state) || Date.parse(b.activeAt) - Date.parse(a.activeAt));
 
-export function ActiveAlerts({ alerts, silences }: { alerts: Active[]; silences: Silence[] }): VNode {
-  const tests = silences.map(coverageOf);
+export function ActiveAlerts({ alerts }: { alerts: Active[] }): VNode {
   return (
     <section aria-label="Active alerts">
       <header>
         <h2>Active alerts</h2>
       </header>
       {!alerts.length && <p class="note">No alert is firing or pending.</p>}
-      <Rows items={alerts}>
-        {alert => (
-          <Entry
-            key={alert.rule.key + keyOf(alert.labels)}
-            alert={alert}
-            isSilenced={tests.some(covers => covers(alert.labels, alert.rule))}
-          />
-        )}
-      </Rows>
+      <Rows items={alerts}>{alert => <Entry key={alert.rule.key + keyOf(alert.labels)} alert={alert} />}</Rows>
     </section>
   );
 }
 
-function Entry({ alert, isSilenced }: { alert: Active; isSilenced: boolean }): VNode {
-  const { rule, labels, annotations, state, activeAt, value } = alert;
+function Entry({ alert }: { alert: Active }): VNode {
+  const { rule, labels, annotations, state, activeAt, value, silenced } = alert;
   const summary = annotations.summary ?? annotations.description;
   const name = cut(rule.name);
   // Users write the annotations of other rules. The address of the evaluating node may not be reachable from here.
@@ -53,7 +44,7 @@ function Entry({ alert, isSilenced }: { alert: Active; isSilenced: boolean }): V
       <Badge state={state} />
       <div class="what">
         <span>
-          <bdi class="name">{name}</bdi> <Pairs labels={labels} /> {isSilenced && <Badge state="silenced" />}
+          <bdi class="name">{name}</bdi> <Pairs labels={labels} /> {silenced && <Badge state="silenced" />}
         </span>
         <bdi class="dim">{summary ? cut(summary, 600) : `The value is ${write(+value, scaleOfQuery(rule.query))}`}</bdi>
         {annotations.logmesh_incomplete && <bdi class="lacking">{cut(annotations.logmesh_incomplete, 600)}</bdi>}

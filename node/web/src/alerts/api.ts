@@ -55,6 +55,7 @@ export interface Alert {
   state: State;
   activeAt: string;
   value: string;
+  silenced?: boolean;
 }
 
 export type Silence = api.Answers["GET alerts/silences"][number];

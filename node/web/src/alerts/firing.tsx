@@ -6,9 +6,8 @@ import { count } from "../format";
 import { isForwarder, silentSince } from "../members";
 import { addressFor, go, type Place, place } from "../search";
 import { alertsOf } from "./active";
-import { readAlerts, readRules, readSilences, type Rule, type Silence } from "./api";
+import { readAlerts, readRules, type Rule } from "./api";
 import { changes, cut, refresh, usePolled } from "./parts";
-import { coverageOf } from "./silences";
 
 /** Long, because the audit trail records each request for alerts. */
 const PAUSE = 30_000;
@@ -16,14 +15,14 @@ const PAUSE = 30_000;
 const NAMES_MAX = 10;
 
 /** None if the last request has failed. The view of alerts sets it while it is open, so that both agree. */
-export const known = signal<[Rule[], Silence[]] | null>([[], []]);
+export const known = signal<Rule[] | null>([]);
 
 async function look(stop: AbortSignal): Promise<void> {
   if (place.value.view === "alerts" || isForwarder.value) return;
   try {
     // The rules are a much larger answer.
     const isFiring = (await readAlerts(stop)).some(({ state }) => state === "firing");
-    known.value = isFiring ? await Promise.all([readRules(stop), readSilences(stop)]) : [[], []];
+    known.value = isFiring ? await readRules(stop) : [];
   } catch {
     if (!stop.aborted) known.value = null;
   }
@@ -31,10 +30,8 @@ async function look(stop: AbortSignal): Promise<void> {
 
 export function Firing(): VNode | null {
   usePolled(look, PAUSE, `${changes.value} ${silentSince.value}`);
-  const [rules = [], silences = []] = known.value ?? [];
-  const tests = silences.map(coverageOf);
-  const firing = alertsOf(rules).filter(({ state }) => state === "firing");
-  const unsilenced = firing.filter(({ labels, rule }) => !tests.some(covers => covers(labels, rule)));
+  const firing = alertsOf(known.value ?? []).filter(({ state }) => state === "firing");
+  const unsilenced = firing.filter(({ silenced }) => !silenced);
   if (isForwarder.value || (known.value && !firing.length)) return null;
   const [state, shown] = unsilenced.length ? ["firing", unsilenced] : ["silenced", firing];
   const names = [...new Set(shown.map(({ rule }) => cut(rule.name)))].slice(0, NAMES_MAX);

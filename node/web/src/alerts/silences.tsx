@@ -6,11 +6,11 @@ import { useState } from "preact/hooks";
 import { Dialog } from "../dialog";
 import { moment, visible } from "../format";
 import type { Labels } from "../lines";
-import { lex, quote } from "../logql";
+import { quote } from "../logql";
 import { caller, mayTry } from "../session";
 import { writeLength } from "../time";
 import { say } from "../toast";
-import { addSilence, endSilence, type Rule, type Silence } from "./api";
+import { addSilence, endSilence, type Silence } from "./api";
 import { act, cut, lengths, Problem, refresh, Rows, Select } from "./parts";
 
 /** The labels that the dialog offers; none while it is closed. */
@@ -24,28 +24,6 @@ export const SilenceButton = ({ labels, name }: { labels: Labels; name: string }
       Silence
     </button>
   ) : null;
-
-/** Returns a test for the alerts that a silence certainly covers. The page does not evaluate regular expressions. */
-export function coverageOf({ matchers, selector }: Silence): (labels: Labels, rule: Rule) => boolean {
-  const texts = lex(matchers).flatMap(({ kind, text }) => (kind === "blank" || "{,}".includes(text) ? [] : text));
-  const tests = Array.from({ length: Math.ceil(texts.length / 3) }, (_, at) => {
-    const [name, op, written] = texts.slice(3 * at, 3 * at + 3);
-    const value = unquote(written);
-    const of = (labels: Labels) => (Object.hasOwn(labels, name) ? labels[name] : "");
-    if (value !== null && (op === "=" || op === "!="))
-      return (labels: Labels) => (of(labels) === value) === (op === "=");
-    return (labels: Labels) => op === "=~" && value === ".+" && !!of(labels);
-  });
-  return (labels, { group }) => (!selector || selector === group.selector) && tests.every(test => test(labels));
-}
-
-function unquote(written = ""): string | null {
-  try {
-    return written[0] === "`" ? written.slice(1, -1) : JSON.parse(written);
-  } catch {
-    return null;
-  }
-}
 
 export function Silences({ silences }: { silences: Silence[] }): VNode {
   return (

@@ -26,7 +26,7 @@ export function Alerts(): VNode {
   const unread = error ?? silences.error ?? receivers.error;
   useEffect(() => {
     if (error || silences.error) known.value = null;
-    else if (rules && silences.data) known.value = [rules, silences.data];
+    else if (rules) known.value = rules;
   }, [rules, error, silences]);
   return (
     <main class="mesh alerts">
@@ -65,9 +65,7 @@ function Lists({ rules, silences }: { rules: Rule[]; silences?: Silence[] }): VN
       {(rules.length > FEW || typed) && (
         <FindBar name="Find a rule" placeholder="Find a rule, label, group or node" value={typed} change={setTyped} />
       )}
-      {rules.length > 0 && (!words.length || alerts.length > 0) && (
-        <ActiveAlerts alerts={alerts} silences={silences ?? []} />
-      )}
+      {rules.length > 0 && (!words.length || alerts.length > 0) && <ActiveAlerts alerts={alerts} />}
       {rules.every(isAboutMesh) && <NoRules />}
       {rules.length > 0 && <Rules rules={shown} isSearched={words.length > 0} showHistory={showHistory} />}
       {silences && <Silences silences={silences} />}

@@ -62,6 +62,7 @@ fn of_alert(alert: &Alert) -> AlertStatus {
         state: phase(alert).name().to_owned(),
         active_at: rfc3339(alert.active_at),
         value: show_value(alert.value),
+        silenced: false,
     }
 }
 

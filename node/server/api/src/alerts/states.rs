@@ -104,6 +104,9 @@ pub struct AlertStatus {
     pub active_at: String,
     /// The value of the series, such as `1.5e+01`.
     pub value: String,
+    /// Whether a silence covers the alert.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub silenced: bool,
 }
 
 /// A change of an alert.

@@ -63,7 +63,7 @@ fn unmatched(rule: &RuleStatus) -> Option<&str> {
     rule.matching.as_ref().filter(|it| it.state == MatchState::Unmatched).map(|it| it.message.as_str())
 }
 
-fn show_alert(AlertStatus { labels, annotations, state, active_at, value }: &AlertStatus) -> String {
+fn show_alert(AlertStatus { labels, annotations, state, active_at, value, silenced: _ }: &AlertStatus) -> String {
     let [state, since, value] = [state, active_at, value].map(|text| name(text));
     format!("{state} since {since}, value {value}, labels {}, annotations {}", pairs(labels), pairs(annotations))
 }
