@@ -7,7 +7,7 @@ use std::time::Duration;
 use logmesh_base::codec;
 use logmesh_base::time::{TimeRange, Timestamp};
 use logmesh_ingest::records::Records;
-use logmesh_ingest::{Accepted, BodyError, Limits, PIECE, pieces};
+use logmesh_ingest::{Accepted, BodyError, CutAt, Limits, PIECE, pieces};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tracing::warn;
@@ -83,8 +83,10 @@ impl Collected {
             for record in records {
                 let (metadata, mut own_time) = (record.marked_metadata(&limits), record.time);
                 let time = if record.time > latest { &mut present } else { &mut own_time };
-                for piece in pieces(&record.line, limits.line_bytes_max) {
-                    encoded.push(stream, *time, &metadata, piece)?;
+                let pieces = Vec::from_iter(pieces(&record.line, limits.line_bytes_max));
+                for (at, piece) in pieces.iter().enumerate() {
+                    let marked = (pieces.len() > 1).then(|| CutAt::mark_piece(&metadata, at, pieces.len()));
+                    encoded.push(stream, *time, marked.as_ref().unwrap_or(&metadata), piece)?;
                     *time = time.saturating_add(Duration::from_nanos(1));
                 }
             }

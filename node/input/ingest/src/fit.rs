@@ -47,17 +47,18 @@ fn fitted(chunk: &Chunk<'_>, window: Window, limits: &Limits, splits: bool) -> V
     let latest = window.end().saturating_sub(Duration::from_nanos(1));
     for record in chunk.records().map(|record| record.expect(VALID)) {
         let (labels, line) = (chunk.streams[record.stream as usize], str::from_utf8(record.line).expect(VALID));
-        let mut metadata = shrunk(record.metadata, limits);
+        let whole = shrunk(record.metadata, limits);
         let lines = match splits {
             false => vec![cut(line, bytes_max)],
             true => pieces(line, bytes_max).map(Cow::from).collect(),
         };
-        if lines.len() > 1 && metadata_pairs(&metadata).iter().all(|(name, _)| *name != PIECE.0) {
-            let mut mark = Vec::new();
-            put_metadata(&mut mark, PIECE.0, PIECE.1);
-            metadata = [&mark, &metadata[..]].concat().into();
-        }
-        for (nanos, line) in (0..).zip(lines) {
+        for (at, line) in lines.iter().enumerate() {
+            let (mut marked, nanos) = (Vec::new(), at as u64);
+            if lines.len() > 1 {
+                let pairs = CutAt::mark_piece(&metadata_pairs(&whole), at, lines.len());
+                pairs.into_iter().for_each(|(name, value)| put_metadata(&mut marked, name, value));
+            }
+            let metadata = if lines.len() > 1 { &marked[..] } else { &whole[..] };
             let bytes = writer.bytes_len() + labels.len() + metadata.len() + line.len();
             if bytes > limits.chunk_bytes_max && writer.record_count() > 0 {
                 full.push(std::mem::take(&mut writer));
@@ -66,8 +67,8 @@ fn fitted(chunk: &Chunk<'_>, window: Window, limits: &Limits, splits: bool) -> V
             writer.push(
                 stream,
                 record.timestamp.saturating_add(Duration::from_nanos(nanos)).min(latest),
-                &metadata,
-                &line,
+                metadata,
+                line,
             );
         }
     }
@@ -91,6 +92,16 @@ impl CutAt {
     /// Reads the value of the metadata.
     pub fn parse(value: &str) -> Self {
         Self { start: matches!(value, "start" | "both"), end: matches!(value, "end" | "both") }
+    }
+
+    /// Returns the metadata of the piece with the index `at`, if a record with the metadata `whole` becomes `count` pieces.
+    /// A forwarder can send them to different members, whose rules must know that a neighbour is missing.
+    pub fn mark_piece<'a>(whole: &[(&'a str, &'a str)], at: usize, count: usize) -> Vec<(&'a str, &'a str)> {
+        let earlier = whole.iter().find(|(name, _)| *name == Self::NAME);
+        let Self { start, end } = Self::parse(earlier.map_or("", |(_, sides)| sides));
+        let sides = Self { start: start || at > 0, end: end || at + 1 < count }.value();
+        let others = whole.iter().copied().filter(|(name, _)| ![PIECE.0, Self::NAME].contains(name));
+        [PIECE].into_iter().chain(sides.map(|sides| (Self::NAME, sides))).chain(others).collect()
     }
 
     /// Returns the value of the metadata, unless the record is whole.
@@ -133,7 +144,16 @@ mod tests {
             decode_unsplit(&limits, |limits| Ok::<_, ()>(decoded(limits, &[], "one two three"))).unwrap();
         accepted.fit(&limits);
         let found = Vec::from_iter(rows(&accepted).into_iter().map(|row| (row.1 - NOW.as_nanos(), row.2.len(), row.3)));
-        assert_eq!(found, [(0, 1, "one two ".to_owned()), (1, 1, "three".to_owned())]);
+        assert_eq!(found, [(0, 2, "one two ".to_owned()), (1, 2, "three".to_owned())]);
+        assert_eq!(Vec::from_iter(rows(&accepted).into_iter().map(|row| row.2[1].1.clone())), ["end", "start"]);
+    }
+
+    #[test]
+    fn a_piece_keeps_the_cuts_of_its_record() {
+        for (earlier, expected) in [("start", ["both", "both", "start"]), ("end", ["end", "both", "both"])] {
+            let found = [0, 1, 2].map(|at| CutAt::mark_piece(&[PIECE, ("a", "b"), (CutAt::NAME, earlier)], at, 3));
+            assert_eq!(found, expected.map(|sides| vec![PIECE, (CutAt::NAME, sides), ("a", "b")]));
+        }
     }
 
     proptest! {

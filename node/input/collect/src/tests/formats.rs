@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use logmesh_ingest::Limits;
+use logmesh_base::record::Chunk;
+use logmesh_ingest::{CutAt, Limits};
 
 use super::{START, World};
 use crate::collected::{Collected, Record, labels_of};
@@ -172,6 +173,12 @@ fn a_long_line_is_cut_and_marked_and_no_byte_is_dropped() {
     world.records.into_iter().for_each(|record| collected.push(record));
     let accepted = collected.encode(&Limits::default(), world.now).unwrap();
     assert_eq!((accepted.lines_bytes, accepted.rejected.count), (6_000_000, 0));
+    let chunks = Vec::from_iter(accepted.groups[0].chunks.iter().map(|bytes| Chunk::decode(bytes).unwrap()));
+    let pairs = chunks.iter().flat_map(Chunk::records).flat_map(|record| record.unwrap().metadata());
+    let mut sides = Vec::from_iter(pairs.filter(|(name, _)| *name == CutAt::NAME).map(|(_, sides)| sides));
+    assert_eq!(sides.len() as u64, accepted.record_count);
+    sides.dedup();
+    assert_eq!(sides, ["end", "both", "start"]);
 }
 
 #[test]

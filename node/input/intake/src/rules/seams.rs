@@ -65,6 +65,8 @@ impl Ends {
                         seams.entry(previous).and_modify(|seam| seam.after = Some(start.to_owned()));
                         Some(end.to_owned())
                     }
+                    // The predecessor may have gone to another member, and the kept end belong to an earlier piece.
+                    None if piece.continues && piece.id.is_empty() && !accepted.splits => None,
                     None => self.kept.lock().iter().find(|(known, _)| *known == key).map(|(_, end)| end.clone()),
                 };
                 let before = before.or_else(|| (!piece.continues).then(String::new));
@@ -185,6 +187,19 @@ mod tests {
         for _refused in 0..2 {
             let expected = Seam { before: Some("password=".to_owned()), after: Some(String::new()) };
             assert_eq!(seams(&[PIECE], "hunter2").0[&1], expected);
+        }
+    }
+
+    #[test]
+    fn a_forwarded_piece_does_not_follow_the_end_of_an_earlier_request() {
+        let (ends, limits, now) = (Ends::default(), Limits::default(), Timestamp::from_nanos(1 << 60));
+        for line in ["the end of an earlier line", "hunter2"] {
+            let mut records = Records::new(&limits, now);
+            let stream = records.stream(&[("job", "files")]);
+            records.push(stream, now, &CutAt::mark_piece(&[], 1, 2), line).unwrap();
+            let (seams, new_ends) = ends.seams("t", &records.finish());
+            assert_eq!(seams[&1], Seam { before: None, after: Some(String::new()) });
+            ends.keep(new_ends);
         }
     }
 
