@@ -60,6 +60,8 @@ pub fn metadata_pairs(mut input: &[u8]) -> Vec<(&str, &str)> {
 
 /// The name of the metadata that contains the level of a record, such as `error`.
 pub const DETECTED_LEVEL: &str = "detected_level";
+/// The name of the metadata that tells the events of two Forward chunks apart. It divides series only if a query names it.
+pub const CHUNK_ID: &str = "fluent_chunk";
 /// The name of the metadata that says for how many records a sampled one stands.
 pub const SAMPLE_RATE: &str = "logmesh_sample_rate";
 

@@ -12,6 +12,7 @@ use logmesh_base::time::Timestamp;
 
 use crate::adapted::Adapted;
 use crate::metadata::ORIGINAL_TIMESTAMP;
+use crate::order::GivenTime;
 use crate::timestamps::Doubt;
 
 /// The result of decoding a body.
@@ -37,6 +38,8 @@ pub struct Accepted {
     pub restamps: bool,
     /// Whether [`Accepted::fit`] splits a long line into several records, instead of cutting out its middle.
     pub splits: bool,
+    /// The times that only this node knows, of the records with an id.
+    pub given: Vec<GivenTime>,
 }
 
 impl Accepted {

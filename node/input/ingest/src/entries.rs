@@ -6,6 +6,7 @@ mod document;
 mod tests;
 
 use logmesh_base::time::Timestamp;
+use serde::Serialize;
 
 pub(crate) use self::document::label_of;
 use crate::accepted::{Accepted, Doubts, Rejected};
@@ -14,7 +15,7 @@ use crate::collector::{RecordCollector, Restamp};
 use crate::labels::is_name;
 use crate::limits::Limits;
 use crate::metadata::{Metadata, SURPLUS_ENTRIES_MAX};
-use crate::order::Order;
+use crate::order::{GivenTime, Order};
 use crate::timestamps::Doubt;
 
 /// The circumstances under which messages are decoded.
@@ -56,7 +57,7 @@ pub(crate) struct Entry {
 }
 
 /// Tells an entry from an equal one, and stays the same when it is sent again.
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, Serialize)]
 pub(crate) struct Id {
     pub(crate) name: String,
     /// The place among the entries that share the name.
@@ -72,7 +73,7 @@ impl Id {
     }
 }
 
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug)]
 struct SentField {
     name: String,
     /// The keys that lead to the field, if they differ from its name.
@@ -165,13 +166,15 @@ pub(crate) struct Entries<'a> {
     arrival: Arrival<'a>,
     job: &'static str,
     doubts: Doubts,
+    given: Vec<GivenTime>,
 }
 
 impl<'a> Entries<'a> {
     /// Starts a push whose streams have the label `job`. Records outside the time limits get the current time.
     pub(crate) fn new(arrival: Arrival<'a>, job: &'static str) -> Self {
         let collector = RecordCollector::new(arrival.limits, arrival.now).restamping(Restamp::Always);
-        Self { collector, metadata: Metadata::new(arrival.limits), arrival, job, doubts: Doubts::default() }
+        let metadata = Metadata::new(arrival.limits);
+        Self { collector, metadata, arrival, job, doubts: Doubts::default(), given: Vec::new() }
     }
 
     /// Sets which records get the current time.
@@ -214,17 +217,18 @@ impl<'a> Entries<'a> {
         let (arrival, refined) = (self.collector.time_of_arrival(), |nanos| order.refine(&entry.labels, nanos));
         let Some(id) = &entry.id else { return entry.nanos.map_or(arrival, refined) };
         let oldest = now.saturating_sub(limits.past_max).as_nanos();
-        let first = |nanos| order.first_time((id, &entry.labels, entry.nanos, &entry.line), nanos, oldest);
+        let mut first = |nanos| {
+            let time = order.first_time(&(id, &entry.labels, entry.nanos, &entry.line), nanos, oldest);
+            self.given.push(time);
+            time.nanos
+        };
         match entry.nanos {
             None => first(arrival),
             Some(nanos) if !self.arrival.is_timely(nanos) => {
                 self.collector.set_first_arrival(Some(first(arrival)));
                 nanos
             }
-            Some(nanos) if id.is_stored => nanos,
-            Some(nanos) if nanos % 1000 != 0 => {
-                order.separate_once((&entry.labels, &entry.sent, &entry.metadata, &entry.line), id, nanos)
-            }
+            Some(nanos) if id.is_stored || nanos % 1000 != 0 => nanos,
             Some(nanos) => first(refined(nanos)),
         }
     }
@@ -235,7 +239,7 @@ impl<'a> Entries<'a> {
     }
 
     pub(crate) fn finish(self) -> Accepted {
-        Accepted { doubts: self.doubts, ..self.collector.finish() }
+        Accepted { doubts: self.doubts, given: self.given, ..self.collector.finish() }
     }
 }
 

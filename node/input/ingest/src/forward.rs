@@ -12,6 +12,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
 use jiff::tz::TimeZone;
+use logmesh_base::record::CHUNK_ID;
 
 pub use self::parts::Parts;
 pub use self::pieces::Pieces;
@@ -125,32 +126,24 @@ impl Message {
 struct Progress {
     /// The id of the last event.
     id: Option<Id>,
-    /// The coarse times so far.
+    /// The times so far.
     repeats: Option<Repeats>,
     /// The attributes of the present group of Fluent Bit.
     group: String,
 }
 
 impl Progress {
-    /// Gives an entry its id. Equal entries of a list get different times, which depend on nothing but their message, so
-    /// that all nodes store it alike. Single events keep the order of their arrival instead. `next` is the time of the next event.
-    fn identify(&mut self, limits: &Limits, entry: &mut Entry, next: Option<i64>) {
+    /// Gives an entry its id, whose metadata tells it from the equal entries of other messages. Equal entries of a list get
+    /// different times, which depend on nothing but their message, so that all nodes store it alike. Single events with a
+    /// coarse time keep the order of their arrival instead.
+    fn identify(&mut self, limits: &Limits, entry: &mut Entry) {
         let Some(id) = &mut self.id else { return };
         id.index += 1;
-        let mut id = id.clone();
-        if let Some(nanos) = entry.nanos.filter(|_| id.is_stored) {
-            let distinct = self.repeats.get_or_insert_with(|| Repeats::new(TIMESTAMPS_MAX)).next(nanos);
-            // A time that events share is coarse, whatever its digits. Metadata on all events would multiply the series.
-            if nanos % 1_000_000 == 0 || distinct != nanos || next == Some(nanos) {
-                entry.nanos = Some(distinct);
-                entry.field(limits, "fluent_chunk", &id.name);
-            } else if nanos % 1000 == 0 {
-                entry.nanos = Some(nanos.saturating_add((checksum(id.name.as_bytes()) % SHIFT_NANOS_MAX).into()));
-            } else {
-                id.is_stored = false;
-            }
+        entry.field(limits, CHUNK_ID, &id.name);
+        if let Some(nanos) = entry.nanos.as_mut().filter(|_| id.is_stored) {
+            *nanos = self.repeats.get_or_insert_with(|| Repeats::new(TIMESTAMPS_MAX)).next(*nanos);
         }
-        entry.id = Some(id);
+        entry.id = Some(id.clone());
     }
 }
 
@@ -211,8 +204,7 @@ impl Decoder<'_> {
                 let ended = self.pieces.add(&piece, self.arrival.limits.line_bytes_max, self.bounds.now);
                 self.push_joined(&ended)?;
             } else {
-                let next = message.id.as_ref().and_then(|_| next_nanos(self.arrival, events));
-                self.push(&message.tag, event, &group, next)?;
+                self.push(&message.tag, event, &group)?;
             }
         }
         self.pieces.progress.group = group;
@@ -231,10 +223,10 @@ impl Decoder<'_> {
     }
 
     fn push_joined(&mut self, lines: &[OpenLine]) -> Result<(), BodyError> {
-        lines.iter().try_for_each(|line| self.push(&line.tag, Reader(&line.to_event()), "", None))
+        lines.iter().try_for_each(|line| self.push(&line.tag, Reader(&line.to_event()), ""))
     }
 
-    fn push(&mut self, tag: &str, event: Reader<'_>, group: &str, next: Option<i64>) -> Result<(), BodyError> {
+    fn push(&mut self, tag: &str, event: Reader<'_>, group: &str) -> Result<(), BodyError> {
         let Some(mut entry) = entry(self.arrival, tag, event) else {
             self.entries.rejected().add(|| "an event is not an array of a time and a record".to_owned());
             return Ok(());
@@ -244,7 +236,7 @@ impl Decoder<'_> {
             "fluent_group",
             &cut_plain(group, 2 * self.arrival.limits.metadata_bytes_max + 1),
         );
-        self.pieces.progress.identify(self.arrival.limits, &mut entry, next);
+        self.pieces.progress.identify(self.arrival.limits, &mut entry);
         self.entries.push_adapted(entry)
     }
 }
@@ -258,12 +250,6 @@ fn next_event<'a>(events: &mut Reader<'a>, is_single: bool) -> Option<Reader<'a>
     let mut event = rest.values(1)?;
     *events = rest;
     (event.token()? == Token::Array(2)).then_some(event)
-}
-
-/// Returns the time of the first of `events`.
-fn next_nanos(arrival: Arrival<'_>, mut events: Reader<'_>) -> Option<i64> {
-    events.token()?;
-    nanos(arrival, time_of(&mut events)?.0)
 }
 
 /// Recognises the events with the times -1 and -2, between which Fluent Bit puts the records of an OpenTelemetry
@@ -328,16 +314,8 @@ fn nanos(arrival: Arrival<'_>, time: Token<'_>) -> Option<i64> {
     }
 }
 
-fn checksum(bytes: &[u8]) -> u32 {
-    let mut crc = flate2::Crc::new();
-    crc.update(bytes);
-    crc.sum()
-}
-
 /// Maximum timestamps that a message remembers, in 64 KiB.
 const TIMESTAMPS_MAX: usize = 4096;
-/// Bound of the nanoseconds that keep the events of two messages apart if they have the same microsecond.
-const SHIFT_NANOS_MAX: u32 = 900;
 /// A map with one entry, and its key `ack`.
 const ACK_PREFIX: &[u8] = b"\x81\xa3ack";
 /// Values of a record that are nested deeper are stored in hexadecimal.

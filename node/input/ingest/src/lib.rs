@@ -56,5 +56,5 @@ pub use limits::{Limits, LimitsError};
 pub use logmesh_base::moved;
 pub use logmesh_text as text;
 pub use metadata::TRUNCATED;
-pub use order::{Order, Repeats};
+pub use order::{GivenTime, Order, Repeats};
 pub use shift::Shift;

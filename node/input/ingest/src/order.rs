@@ -5,6 +5,9 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use logmesh_base::codec;
+use serde::{Deserialize, Serialize};
+
 /// Counts the records of each stream and coarse timestamp. Clones share the counts, so the order continues across
 /// requests and connections.
 #[derive(Clone, Debug, Default)]
@@ -12,10 +15,16 @@ pub struct Order {
     counts: Arc<Mutex<Counts>>,
     /// The times that records with an id have got.
     given: Arc<Mutex<Counts>>,
-    /// The counts of equal records with a fine timestamp, and the time that each id has got.
-    fine: Arc<Mutex<Counts>>,
     hasher: RandomState,
     tenant: u64,
+}
+
+/// The time that a record with an id has got from this node. Nodes store it, so that it outlasts a restart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GivenTime {
+    /// A hash of the record and its tenant, which all starts and releases compute alike.
+    key: u64,
+    pub(crate) nanos: i64,
 }
 
 /// Two generations of counts, each with its timestamp. A count is forgotten if it stays unused for a whole generation.
@@ -46,9 +55,19 @@ struct Forgotten {
 }
 
 impl Order {
+    /// Minimum number of the latest [`GivenTime`]s that it remembers.
+    pub const GIVEN_MIN: usize = GENERATION_COUNTS_MAX;
+
+    /// Returns the order of a node that has given these times before its start, the latest last.
+    pub fn after(times: impl IntoIterator<Item = GivenTime>) -> Self {
+        let mut given = Counts::default();
+        times.into_iter().for_each(|GivenTime { key, nanos }| given.put(key, (nanos, 0)));
+        Self { given: Arc::new(Mutex::new(given)), ..Self::default() }
+    }
+
     /// Returns a clone that counts the streams of `tenant` separately from those of other tenants.
     pub fn for_tenant(&self, tenant: &str) -> Self {
-        Self { tenant: self.hasher.hash_one(tenant), ..self.clone() }
+        Self { tenant: stable_hash(&tenant), ..self.clone() }
     }
 
     /// Adds one nanosecond for each earlier record with this key and timestamp. Only timestamps in whole microseconds
@@ -67,28 +86,13 @@ impl Order {
         nanos.saturating_add(earlier.into())
     }
 
-    /// Adds one nanosecond for each other id with this key and timestamp. A count that is forgotten begins again at 0, as on
-    /// another node, so a record that is sent again gets a time that one of these ids already has.
-    pub(crate) fn separate_once(&self, key: impl Hash, id: impl Hash, nanos: i64) -> i64 {
-        let key = self.hasher.hash_one((self.tenant, key, nanos));
-        let own_key = self.hasher.hash_one((key, id));
-        let mut fine = self.fine.lock().unwrap_or_else(PoisonError::into_inner);
-        let (_, earlier) = fine.take(own_key).unwrap_or_else(|| {
-            let (_, earlier) = fine.take(key).unwrap_or_default();
-            fine.put(key, (nanos, earlier.wrapping_add(1)));
-            (nanos, earlier)
-        });
-        fine.put(own_key, (nanos, earlier));
-        nanos.saturating_add(earlier.into())
-    }
-
     /// Returns the time that an earlier record with this key has got, unless it is before `oldest`. Otherwise returns `nanos`.
-    pub(crate) fn first_time(&self, key: impl Hash, nanos: i64, oldest: i64) -> i64 {
-        let key = self.hasher.hash_one((self.tenant, key));
+    pub(crate) fn first_time(&self, key: &impl Serialize, nanos: i64, oldest: i64) -> GivenTime {
+        let key = stable_hash(&(self.tenant, key));
         let mut given = self.given.lock().unwrap_or_else(PoisonError::into_inner);
         let first = given.take(key).map(|(first, _)| first).filter(|first| *first >= oldest).unwrap_or(nanos);
         given.put(key, (first, 0));
-        first
+        GivenTime { key, nanos: first }
     }
 }
 
@@ -158,6 +162,12 @@ impl Forgotten {
         let count_max = if nanos % 1_000_000 == 0 { 999_999 } else { 999 };
         1 + self.count.saturating_sub(1) % count_max
     }
+}
+
+fn stable_hash(value: &impl Serialize) -> u64 {
+    let mut bytes = Vec::new();
+    codec::append(&mut bytes, value);
+    u128::from_le_bytes(codec::digest(&bytes)) as u64
 }
 
 /// Maximum counts of a generation, about 3 MiB.

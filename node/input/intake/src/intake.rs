@@ -4,6 +4,7 @@
 mod drops;
 mod enforce;
 mod error;
+mod given;
 mod held;
 mod known;
 mod rewrite;
@@ -33,6 +34,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::enforce::{Rules, charge_waste, enforce};
 pub use self::error::IntakeError;
+use self::given::GivenTimes;
 pub use self::held::Held;
 pub use self::known::Known;
 use crate::forwarding::{Closed, Forwarding};
@@ -51,6 +53,7 @@ pub struct Intake {
     budget: Budget,
     mesh: Mesh,
     order: Order,
+    given: GivenTimes,
     store: Store,
     settings: Arc<SharedSettings>,
     policies: Policies,
@@ -126,6 +129,7 @@ impl Intake {
         (state, join, has_met): (&watch::Sender<NodeState>, &watch::Receiver<Join>, bool),
         metrics: &Arc<Metrics>,
     ) -> Self {
+        let (given, order) = GivenTimes::read(store);
         Self {
             limiter: limiter.clone(),
             rules: Arc::new(Rules::new(vec![limiter.policies()])),
@@ -133,7 +137,8 @@ impl Intake {
             reaches: Reaches::default(),
             budget: Budget::new(config.memory().pushes as u64),
             mesh: mesh.clone(),
-            order: Order::default(),
+            order,
+            given,
             store: store.clone(),
             settings: settings.clone(),
             policies: policies.clone(),
@@ -292,6 +297,7 @@ impl Intake {
         // The cuts of held records were counted when they arrived.
         accepted.adapted.cut = if was_held { 0 } else { accepted.adapted.cut };
         self.metrics.on_accepted(admitted.delivery.protocol, &accepted);
+        self.given.save(&self.store, &accepted.given);
         let copies = self.push(admitted, groups).await?;
         self.forwarding.iter().for_each(|forwarding| forwarding.on_stored());
         self.rules.keep_ends(&mut effects);

@@ -19,7 +19,7 @@ mod value_automaton;
 use std::ops::Range;
 
 use logmesh_base::reading::Reading;
-use logmesh_base::record::{DETECTED_LEVEL, Labels};
+use logmesh_base::record::{CHUNK_ID, DETECTED_LEVEL, Labels};
 use logmesh_base::rows::{Rows, UNWRAPPED};
 use logmesh_base::time::Timestamp;
 use logmesh_template::{Interrupt, Names};
@@ -205,6 +205,14 @@ impl Pipeline {
     /// Replaces `pairs` by the part of a row's metadata that the stages and their caller need.
     pub(crate) fn set_metadata(&self, pairs: &mut Pairs, stream: &Labels, metadata: &[u8]) {
         pairs.set_wanted_metadata(stream, metadata, &self.wanted_metadata);
+    }
+
+    /// Like [`Pipeline::set_metadata`], for a row that is added to a series.
+    pub(crate) fn set_series_metadata(&self, pairs: &mut Pairs, stream: &Labels, metadata: &[u8]) {
+        self.set_metadata(pairs, stream, metadata);
+        if !self.wanted.is_named(CHUNK_ID) {
+            pairs.remove(CHUNK_ID);
+        }
     }
 
     /// Returns whether two streams agree in all labels that the stages and their caller need.

@@ -71,17 +71,20 @@ fn a_document_or_an_event_that_is_sent_again_with_its_id_counts_once() {
     send_dated(&["1", "2", "1"]);
     assert_eq!(counts("equal"), [4, 2, 4]);
 
-    for id in ["1", "2", "1"] {
+    let send_undated = |id: &str| {
         post(client, BULK, format!("{}\n{}\n", json!({"index": {"_id": id}}), json!({"message": "other"})));
         send(address, &packed(&[event(0, "other"), event(1_000_000_000, "other")].concat(), id), id);
         send(address, &[b"\x94\xa1t", &event(now.as_second(), "other")[1..], &options(id)].concat(), id);
-    }
+    };
+    ["1", "2", "1"].into_iter().for_each(send_undated);
     assert_eq!(counts("other"), [2, 0, 6]);
 
     node.kill9();
     node.restart();
     send_dated(&["2", "3"]);
     assert_eq!(counts("equal"), [6, 3, 6]);
+    ["3", "2"].into_iter().for_each(send_undated);
+    assert_eq!(counts("other"), [3, 0, 9]);
 }
 
 #[test]
@@ -137,7 +140,14 @@ fn equal_events_with_fine_times_count_by_their_ids() {
     assert_eq!(send_all(&["A", "B", "A"]), [6, 2000, 2, 2]);
     node.kill9();
     node.restart();
-    assert_eq!(send_all(&["B", "A"]), [6, 2000, 2, 2]);
+    assert_eq!(send_all(&["C"]), [9, 3000, 3, 3]);
+    assert_eq!(send_all(&["B", "A"]), [9, 3000, 3, 3]);
+    let series = |query: &str| {
+        let answer = client.get_with("/loki/api/v1/query", &[("query", query)]).unwrap().json();
+        answer["data"]["result"].as_array().unwrap().len()
+    };
+    let all = "count_over_time({job=`fluent`}[1h])";
+    assert_eq!([series(all), series(&format!("sum by (fluent_chunk) ({all})"))], [1, 3]);
 }
 
 #[test]

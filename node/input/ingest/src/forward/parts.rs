@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use flate2::write::MultiGzDecoder;
 use zstd::stream::{raw, zio};
 
-use super::{Message, checksum};
+use super::Message;
 use crate::body::{BodyError, ZSTD_WINDOW_LOG_MAX};
 use crate::framing::{Framer, Framing};
 use crate::msgpack::{Reader, Token};
@@ -201,6 +201,12 @@ impl Unpacker {
             Self::Zstd(decoder) => decoder.writer_mut(),
         }
     }
+}
+
+fn checksum(bytes: &[u8]) -> u32 {
+    let mut crc = flate2::Crc::new();
+    crc.update(bytes);
+    crc.sum()
 }
 
 fn malformed(error: impl ToString) -> BodyError {

@@ -208,6 +208,7 @@ impl Intake {
         if !accepted.groups.is_empty() {
             holding.held.witness(&self.store).await?;
         }
+        self.given.save(&self.store, &accepted.given);
         let (written, bytes) = holding.held.write(&self.store, &admitted, &mut accepted)?;
         let refused = |refusal| {
             holding.held.queue.lock().iter_mut().for_each(|queue| queue.bytes -= bytes);

@@ -122,7 +122,7 @@ impl Pairs {
     }
 
     /// Removes the pair with this name, if it exists.
-    fn remove(&mut self, name: &str) {
+    pub(super) fn remove(&mut self, name: &str) {
         let Self { text, places } = self;
         places.retain(|(start, middle, _)| text[*start as usize..*middle as usize] != *name);
     }
@@ -446,7 +446,7 @@ impl Wanted {
         self.is_all || self.is_named(name)
     }
 
-    fn is_named(&self, name: &str) -> bool {
+    pub(super) fn is_named(&self, name: &str) -> bool {
         self.names.iter().any(|wanted| wanted == name)
     }
 

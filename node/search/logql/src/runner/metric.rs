@@ -356,7 +356,7 @@ impl LeafRunner {
         self.interrupt.check()?;
         let metadata_at = rows.metadata_at.get(row).copied().filter(|_| self.needs_metadata);
         if self.metadata_of != Some(metadata_at) {
-            self.pipeline.set_metadata(
+            self.pipeline.set_series_metadata(
                 &mut self.metadata,
                 &stream.labels,
                 metadata_at.map_or(&[], |_| rows.metadata_of(row)),
