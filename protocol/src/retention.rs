@@ -110,6 +110,12 @@ impl Definition {
         (format!("{CLASS}{name}"), value + &Terms::encode_archives(&[wanted, previous]))
     }
 
+    /// Returns the keys and values of rows without versions, from which a forwarder reads the wanted terms and the eviction.
+    pub fn summary(self, name: &str) -> Vec<(String, String)> {
+        let evictions = Self { version: 0, ..self }.eviction_rows().map(|row| (row.key, row.value.unwrap_or_default()));
+        [Self::encode(name, self.class, self.wanted, self.wanted)].into_iter().chain(evictions).collect()
+    }
+
     /// Returns the longest term of the archive that may still apply.
     pub fn archive_max(&self) -> Option<Duration> {
         self.wanted.archive.max(self.previous.archive)

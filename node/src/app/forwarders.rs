@@ -10,9 +10,8 @@ use data_encoding::BASE64URL_NOPAD;
 use logmesh_api::forwarding::{Contact, Terms};
 use logmesh_http::tls::lone_certificate;
 use logmesh_intake::forwarders::key::{Claims, Identity, Keys};
-use logmesh_intake::forwarders::rules;
+use logmesh_intake::forwarders::{classes, rules};
 use logmesh_protocol::forwarding::Row;
-use logmesh_protocol::segment::Class;
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{Horizon, LateForwarder, Lateness};
 use logmesh_runtime::clock::Clock;
@@ -60,10 +59,7 @@ impl App {
             return None;
         }
         let masks = self.deleted.borrow().masks.clone();
-        let classes = self.policies.retention();
-        let lives = classes.definitions.iter().map(|(_, it)| {
-            if it.class == Class::DEFAULT { it.wanted.archive.unwrap_or_default() } else { it.wanted.life() }
-        });
+        let (defined, default) = (self.policies.retention(), Duration::from_secs(retention));
         Some(Terms {
             digest,
             id: identity.claims.id.clone(),
@@ -72,7 +68,8 @@ impl App {
             is_short_lived: identity.key.terms.forget_after_seconds.is_some(),
             report_every_millis: self.config.forward.report_interval.as_millis() as u64,
             copies,
-            retention_seconds: lives.map(|life| life.as_secs()).fold(retention, u64::max),
+            retention_seconds: classes::longest(&defined, default).as_secs(),
+            classes: classes::for_host(&defined, default, identity, |text| masks.erased_texts.are_in(text)),
             members: self.contacts(),
             rules: rules::for_host(&keys.table, identity, |text| masks.erased_texts.are_in(text)),
         })

@@ -1,6 +1,7 @@
 //! The forwarders of a mesh, as a member knows them. A forwarder is a client that is not trusted: it can lie about its own
 //! future, within its limits. Reports never travel in gossip; `shell/forwarders.rs` exchanges them.
 
+pub mod classes;
 pub mod cluster;
 pub mod deposits;
 pub mod key;

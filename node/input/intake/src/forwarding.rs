@@ -20,6 +20,7 @@ use logmesh_api::forwarding::Terms;
 use logmesh_api::hosts;
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::policies::PolicyTable;
+use logmesh_runtime::policies::retention::{Classifier, Retention};
 use logmesh_settings::config::show_size;
 use parking_lot::Mutex;
 use thiserror::Error;
@@ -41,6 +42,8 @@ pub struct Forwarding {
     terms: watch::Sender<Option<Terms>>,
     /// The rules of the terms, in the form of policies.
     rules: watch::Sender<Arc<PolicyTable>>,
+    /// The retention classes of the terms, and `mesh.retention`.
+    classes: Mutex<Option<(Arc<Retention>, Duration)>>,
     /// The rules that have recently matched. Members see none of the dropped records, so reports list these rules.
     pub(crate) matches: Arc<Matches>,
     /// The counts of rules and the positions of collection, for members.
@@ -109,6 +112,7 @@ impl Forwarding {
             disk_max,
             terms: watch::Sender::default(),
             rules: watch::Sender::default(),
+            classes: Mutex::default(),
             matches: Arc::default(),
             deposits: deposits::Deposits::default(),
             progress: watch::Sender::default(),
@@ -138,6 +142,11 @@ impl Forwarding {
     /// Returns the longest time for which the mesh may keep records.
     pub(crate) fn mesh_retention(&self) -> Duration {
         self.terms.borrow().as_ref().map_or(Duration::ZERO, |terms| Duration::from_secs(terms.retention_seconds))
+    }
+
+    /// Returns the retention classes that a tenant has in the mesh, if members have sent them.
+    pub(crate) fn mesh_classifier(&self, tenant: &str) -> Option<Classifier> {
+        self.classes.lock().clone().map(|(retention, default)| retention.classifier(tenant, default))
     }
 
     /// Returns the rules of the mesh.
@@ -222,10 +231,14 @@ impl Forwarding {
         if self.is_short_lived() { LAST_DRAIN_TIME } else { DRAIN_TIME }
     }
 
-    /// Applies the rules before it lets records in.
+    /// Applies the rules and the classes before it lets records in.
     fn set_terms(&self, terms: &Terms) {
         let rules = terms.rules.iter().map(|(name, rule)| (format!("{PREFIX}{name}"), rule.to_string()));
         self.rules.send_replace(Arc::new(rules.collect()));
+        *self.classes.lock() = terms.classes.as_ref().map(|classes| {
+            let retention = Retention::of(Arc::new(classes.policies.iter().collect()));
+            (Arc::new(retention), Duration::from_secs(classes.default_seconds))
+        });
         self.terms.send_replace(Some(terms.clone()));
     }
 }

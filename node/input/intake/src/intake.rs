@@ -264,9 +264,11 @@ impl Intake {
         self.check_terms(&admitted.delivery)?;
         let (tenant, rules) = (admitted.tenant.clone(), self.rules.clone());
         let decoder = tenant.start_decoding().await?;
-        let classifier = self.classifier(&tenant.name);
         // Collection has no sender that could try again, so it stores whatever may be timely.
         let is_collected = !admitted.positions.is_empty();
+        let forwarding = self.forwarding.as_ref().filter(|_| !is_collected);
+        let classifier =
+            self.classifier(&tenant.name).within(forwarding.and_then(|it| it.mesh_classifier(&tenant.name)));
         let doubt = if is_collected { self.doubted_time().await } else { Duration::ZERO };
         let (mut limits, now) = (Self::limits(&tenant, &classifier), Clock::timestamp());
         limits.past_max = limits.past_max.saturating_add(doubt);

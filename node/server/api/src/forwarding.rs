@@ -76,10 +76,23 @@ pub struct Terms {
     pub copies: u8,
     /// The longest time for which the mesh keeps records.
     pub retention_seconds: u64,
+    /// The retention classes of its tenants. Members of release 0.3.0 send none.
+    pub classes: Option<Classes>,
     /// Some members that accept forwarders, beginning with the one that answers.
     pub members: Vec<Contact>,
     /// The rules that drop and redact records, by name.
     pub rules: BTreeMap<String, Value>,
+}
+
+/// The retention classes of a mesh, as far as they concern one forwarder.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "ForwarderClasses")]
+pub struct Classes {
+    /// The value of `mesh.retention`.
+    pub default_seconds: u64,
+    /// The classes and their assignments, in the form of policies.
+    pub policies: BTreeMap<String, String>,
 }
 
 /// How forwarders reach a member.

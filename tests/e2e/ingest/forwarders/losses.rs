@@ -12,7 +12,7 @@ use super::harness::{
 };
 use super::problems::{restart_ahead, wait_arrival, wait_reported, wait_state};
 use crate::harness::{
-    Client, Mesh, NodePlan, Protocol, Record, SHORT_TIMEOUT, Weight, count, eventually, now_nanos, records,
+    Client, Mesh, Node, NodePlan, Protocol, Record, SHORT_TIMEOUT, Weight, count, eventually, now_nanos, records,
 };
 use crate::versions::upgrade::release_binary;
 
@@ -115,19 +115,49 @@ fn the_retention_of_the_mesh_governs_unsent_records_and_the_own_one_confirmed_co
 }
 
 #[test]
-fn a_forwarder_learns_of_records_that_are_too_old_for_their_class_and_keeps_them_while_that_can_be_undone() {
+fn a_forwarder_rejects_the_records_that_are_too_old_for_their_class_in_the_mesh() {
     let (_turn, mesh) = (Weight::Light.turn(), members(1));
-    let keep = |term: &str| mesh.client(0).run(&["retention", "set", "short", "--keep", term, "--yes"]);
-    keep("10d");
-    mesh.client(0).run(&["retention", "assign", "short", "--selector", APP, "--yes"]);
+    let member = mesh.client(0);
+    member.run("retention set short --keep 10d --yes");
+    member.run("retention set long --keep 90d --yes");
+    for (class, selector) in [("short", "{app=`a`,host=`web`}"), ("long", "{app=`b`}"), ("long", "{host=`db`}")] {
+        member.run(&["retention", "assign", class, "--selector", selector, "--tenant", "shop", "--yes"]);
+    }
+    let web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({"tenants": ["shop"]}))));
+    for (app, days, status) in [("a", 5, 204), ("a", 20, 400), ("b", 60, 204), ("c", 20, 204), ("c", 60, 400)] {
+        let values = [[(now_nanos() - days * DAY).to_string(), "line".to_owned()]];
+        let body = json!({"streams": [{"stream": {"app": app}, "values": values}]}).to_string();
+        let reply = web.client().post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes());
+        assert_eq!(reply.unwrap().status, status, "{app}, {days} days");
+    }
+    eventually(SHORT_TIMEOUT, "the others arrive", || (taken(&member) == 3).then_some(()));
+    assert_eq!(wait_confirmed(&web)["refused_records"], 0);
+}
+
+#[test]
+fn a_forwarder_learns_of_records_that_are_too_old_for_their_class_and_keeps_them_while_that_can_be_undone() {
+    let (_turn, mut mesh) = (Weight::Light.turn(), members(1));
+    let member = mesh.client(0);
+    let keep = |term: &str| member.run(&["retention", "set", "short", "--keep", term, "--yes"]);
     let mut web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
     let old = |days: u64| Record { at: now_nanos() - days * DAY, line: format!("{days} days old") };
-    Protocol::LokiJson.push_well(&web.client(), "shop", &[20, 2].map(old));
+    let push_unsent = |mesh: &mut Mesh, web: &mut Node, days: [u64; 2]| {
+        mesh.nodes[0].kill9();
+        Protocol::LokiJson.push_well(&web.client(), "shop", &days.map(old));
+        web.kill9();
+        mesh.nodes[0].restart();
+    };
+    push_unsent(&mut mesh, &mut web, [20, 2]);
+    keep("10d");
+    member.run(&["retention", "assign", "short", "--selector", APP, "--yes"]);
+    web.restart();
+    wait_stored(&member, 1);
     let delivery = wait_confirmed(&web);
     assert_eq!((&delivery["refused_records"], &delivery["problems"]), (&json!(1), &json!([])));
 
+    push_unsent(&mut mesh, &mut web, [0, 5]);
     keep("1d");
-    Protocol::LokiJson.push_well(&web.client(), "shop", &[0, 5].map(old));
+    web.restart();
     wait_reported(&mesh, "web", "their retention");
     keep("10d");
     web.terminate();

@@ -50,7 +50,7 @@ pub fn for_host(
 
 /// Decides the matchers of stamped labels, which streams get only on a member. Returns the others, or `None` if the selector
 /// matches no stream of the forwarder.
-fn without_stamps(selector: &str, stamps: &[(String, String)]) -> Option<String> {
+pub(super) fn without_stamps(selector: &str, stamps: &[(String, String)]) -> Option<String> {
     let matcher: StreamMatcher = parse_selector(selector).ok()?;
     let stamp = |name: &str| stamps.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str());
     match matcher.decide(stamp) {

@@ -47,7 +47,11 @@ impl Session {
     /// Reads the file of the forwarder.
     pub fn open(config: &Config) -> Result<Self, EnrolError> {
         let Config { own, forward, .. } = config;
-        let saved = Saved::read(&own.data).map_err(|source| EnrolError::of_file(&own.data, source))?;
+        let mut saved = Saved::read(&own.data).map_err(|source| EnrolError::of_file(&own.data, source))?;
+        // Release 0.3.0 has saved the terms without their classes. With another digest, a member sends them again.
+        if let Some(terms) = saved.terms.as_mut().filter(|terms| terms.classes.is_none()) {
+            terms.digest = terms.policies().to_owned();
+        }
         let trusted = certificates(&saved, None);
         let (urls, id) = (urls(forward, own.insecure, &saved), id_of(&saved));
         Ok(Self {

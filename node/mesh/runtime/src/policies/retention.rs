@@ -57,6 +57,8 @@ pub struct Classifier {
     tenant: String,
     /// The value of `mesh.retention`.
     default: Duration,
+    /// The classes of a forwarder's mesh. They decide which records are too old, and the others only where records are stored.
+    mesh: Option<Box<Classifier>>,
 }
 
 impl Retention {
@@ -87,7 +89,7 @@ impl Retention {
 
     /// Returns the classifier for a tenant. `default` is the value of `mesh.retention`.
     pub fn classifier(self: Arc<Self>, tenant: &str, default: Duration) -> Classifier {
-        Classifier { retention: self, tenant: tenant.to_owned(), default }
+        Classifier { retention: self, tenant: tenant.to_owned(), default, mesh: None }
     }
 
     /// Returns the classes and assignments as they would be with another class in the assignment `key`.
@@ -176,6 +178,11 @@ pub fn deleting_budget(terms: Terms) -> Option<u64> {
 }
 
 impl Classifier {
+    /// Lets the classes of a forwarder's mesh decide which records are too old.
+    pub fn within(self, mesh: Option<Self>) -> Self {
+        Self { mesh: mesh.map(Box::new), ..self }
+    }
+
     /// Returns the classes that records of the tenant can get.
     pub fn classes(&self) -> Vec<Class> {
         let is_whole = self.assignments().iter().any(|assignment| assignment.selector.is_none());
@@ -199,15 +206,16 @@ impl Classifier {
 
     /// Returns the longest retention that a record of the tenant can get.
     pub fn longest(&self) -> Duration {
-        let assigned = self.assignments().iter().map(|assignment| self.kept_for(assignment.class));
-        assigned.fold(self.kept_for(Class::DEFAULT), Duration::max)
+        let judge = self.judge();
+        let assigned = judge.assignments().iter().map(|assignment| judge.kept_for(assignment.class));
+        assigned.fold(judge.kept_for(Class::DEFAULT), Duration::max)
     }
 
     /// Takes the records out of `accepted`, which was decoded with an age limit of at most [`Classifier::longest`].
     /// Rejects or adapts those that their class would delete at once.
     pub fn divide(&self, accepted: &mut Accepted, now: Timestamp) -> Groups {
         let mut groups = Groups::new();
-        let is_plain = self.assignments().is_empty() && self.retention.find(Class::DEFAULT).is_none();
+        let is_plain = self.is_plain() && self.judge().is_plain();
         for group in std::mem::take(&mut accepted.groups) {
             if is_plain {
                 groups.entry((Class::DEFAULT, group.window)).or_default().extend(group.chunks);
@@ -234,19 +242,27 @@ impl Classifier {
         let mut numbers = accepted.take_numbers(window, chunk.record_count()).into_iter();
         // The class of a stream with moved labels depends on the record.
         let is_marked = |labels: &[u8]| labels.windows(MOVED_LABELS.len()).any(|name| name == MOVED_LABELS.as_bytes());
-        let classes =
-            Vec::from_iter(chunk.streams.iter().map(|labels| (!is_marked(labels)).then(|| self.class_of(labels, &[]))));
+        let classes_by = |classifier: &Self| {
+            let class = |labels: &&[u8]| (!is_marked(labels)).then(|| classifier.class_of(labels, &[]));
+            Vec::from_iter(chunk.streams.iter().map(class))
+        };
+        let (judge, classes, in_mesh) = (self.judge(), classes_by(self), self.mesh.as_deref().map(classes_by));
+        let judged = in_mesh.as_ref().unwrap_or(&classes);
+        let is_timely = |class: &Option<Class>| class.is_some_and(|class| judge.oldest(class, now) <= window.start());
         let common =
             classes.first().copied().flatten().filter(|first| classes.iter().all(|class| *class == Some(*first)));
-        if let Some(class) = common.filter(|class| self.oldest(*class, now) <= window.start()) {
+        if let Some(class) = common.filter(|_| judged.iter().all(is_timely)) {
             return vec![((class, window), bytes.clone())];
         }
         let (mut parts, mut bounds) = (BTreeMap::<_, ChunkWriter>::new(), BTreeMap::new());
         for record in chunk.records().map(|record| record.expect("this node has encoded the record")) {
             let (labels, number) = (chunk.streams[record.stream as usize], numbers.next());
             let class = classes[record.stream as usize].unwrap_or_else(|| self.class_of(labels, record.metadata));
+            let bound = in_mesh.as_ref().map_or(class, |in_mesh| {
+                in_mesh[record.stream as usize].unwrap_or_else(|| judge.class_of(labels, record.metadata))
+            });
             let (oldest, too_old) =
-                bounds.entry(class).or_insert_with(|| (self.oldest(class, now), self.too_old(class, now)));
+                bounds.entry(bound).or_insert_with(|| (judge.oldest(bound, now), judge.too_old(bound, now)));
             let (timestamp, metadata) = match record.timestamp < *oldest {
                 false => (record.timestamp, Cow::from(record.metadata)),
                 true if let Some((arrival, marked)) = accepted.on_too_old(&record, number, too_old, now) => {
@@ -279,6 +295,16 @@ impl Classifier {
         let best = matching.max_by_key(|one| (one.selector.is_some(), self.kept_for(one.class)));
         let longer = |best, other| if self.kept_for(other) > self.kept_for(best) { other } else { best };
         possible.into_iter().fold(best.map_or(Class::DEFAULT, |one| one.class), longer)
+    }
+
+    /// Returns the classifier that decides which records are too old.
+    fn judge(&self) -> &Self {
+        self.mesh.as_deref().unwrap_or(self)
+    }
+
+    /// Tells whether `mesh.retention` alone applies to all records.
+    fn is_plain(&self) -> bool {
+        self.assignments().is_empty() && self.retention.find(Class::DEFAULT).is_none()
     }
 
     fn assignments(&self) -> &[Assignment] {
