@@ -107,6 +107,9 @@ impl Reader {
 
     /// Stores the next events. Returns whether they were the last ones.
     async fn advance(&self, app: &App, state: &mut State, may_repeat: bool) -> Result<bool, String> {
+        for namespace in state.behind.keys() {
+            note_waiting(app, namespace, state.read_at).await?;
+        }
         let may_repeat = self.catch_up(app, state).await? || may_repeat;
         let (cursor, skipped) = (state.cursor.clone(), state.behind.keys().cloned().collect());
         let step = self.blocking(move |events| events.read(&cursor, &skipped, may_repeat)).await?;
@@ -117,11 +120,12 @@ impl Reader {
             uncollected::note(&app.policies, app.node, tenant, pause).await.map_err(|error| error.to_string())?;
         }
         for part in step.collected.into_parts() {
-            let tenant = part.namespace.clone();
+            let (tenant, since) = (part.namespace.clone(), part.span().map_or(state.read_at, |(first, _)| first));
             let may_skip = app.config.collect.namespace_tenants && state.behind.len() < BEHIND_MAX;
             match self.store(app, part, may_repeat).await {
                 Ok(()) => {}
                 Err(IntakeError::Limit(why)) if may_skip => {
+                    note_waiting(app, &tenant, since).await?;
                     state.behind.insert(tenant, (Cursor { page: None, ..state.cursor }, why.to_string()));
                 }
                 Err(error) => return Err(format!("events wait: {error}")),
@@ -177,6 +181,13 @@ impl Reader {
         thread.spawn(move || _ = reply.send(work(&mut events.lock()))).map_err(|error| error.to_string())?;
         answer.await.map_err(|_| "reading has failed; the log of the node says why".to_owned())
     }
+}
+
+/// Makes answers warn of a tenant whose events wait. It gets only their last updates, if they still exist.
+async fn note_waiting(app: &App, namespace: &str, since: Timestamp) -> Result<(), String> {
+    let tenant = if namespace.is_empty() { app.config.collect.tenant.as_str() } else { namespace };
+    let lost = TimeRange { start: since.saturating_sub(BREAK_MIN), end: Clock::timestamp().saturating_add(BREAK_MIN) };
+    uncollected::note_lasting(&app.policies, app.node, tenant, lost).await.map_err(|error| error.to_string())
 }
 
 /// Returns the timestamps of the stored events in a range. A repeat would count twice if its object has been changed or deleted

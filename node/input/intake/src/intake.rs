@@ -18,19 +18,20 @@ use std::time::Duration;
 use backon::Retryable;
 use logmesh_api::rules::Drops;
 use logmesh_ingest::{Accepted, BodyError, Limits, Order, Rejected, Untimely, decode_unsplit};
-use logmesh_protocol::time::Timestamp;
+use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::budget::{Budget, Share};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::limits::{Limiter, Tenant};
 use logmesh_runtime::mesh::{Groups, Join, Mesh, NodeState, Push, Refusal};
 use logmesh_runtime::metrics::Metrics;
-use logmesh_runtime::policies::Policies;
 use logmesh_runtime::policies::retention::Classifier;
+use logmesh_runtime::policies::{Policies, uncollected};
 use logmesh_runtime::shared_settings::SharedSettings;
 use logmesh_settings::config::Config;
 use logmesh_store::{Commit, CommitError, SettingChanges, Store};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
+use tracing::warn;
 
 use self::enforce::{Rules, charge_waste, enforce};
 pub use self::error::IntakeError;
@@ -311,6 +312,17 @@ impl Intake {
         }
         let dropped = self.rules.count_drops(&tenant.name, &effects);
         Ok(Stored { accepted, dropped, copies, postponed, warnings: effects.report(&tenant, &self.metrics) })
+    }
+
+    /// Makes answers warn that a tenant has lost records of this time.
+    pub(crate) async fn note_loss(&self, tenant: String, lost: TimeRange) {
+        if let Some(forwarding) = &self.forwarding {
+            forwarding.note_uncollected(lost).await;
+        } else if let Some(node) = self.mesh.ask(|replica, _| replica.id()).await
+            && let Err(error) = uncollected::note(&self.policies, node, Some(tenant), lost).await
+        {
+            warn!(%error, "cannot save that received messages are lost");
+        }
     }
 
     /// Waits while this node looks for the others. After a clean stop, they call their answers complete without it until they

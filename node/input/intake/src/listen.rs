@@ -99,6 +99,7 @@ impl Sockets {
                 metrics: metrics.clone(),
                 stop: stop.clone(),
                 warned: Default::default(),
+                announced: Default::default(),
                 pieces_bytes: Default::default(),
             };
             let job = match socket {

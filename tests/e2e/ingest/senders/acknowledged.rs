@@ -2,14 +2,14 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use super::refusals::{connect, start};
+use super::refusals::{connect, start, with_full_disk};
 use crate::harness::{Client, LONG_TIMEOUT, Reply, Weight, count, eventually, find_all};
 
 #[test]
@@ -47,6 +47,17 @@ fn the_status_reports_a_message_that_a_socket_has_dropped() {
     connect(address).write_all(b"99999999 <13>a message that is too large").unwrap();
     let said = eventually(LONG_TIMEOUT, "the check fails", || node.client().try_run("status --check").err());
     assert!(said.contains("syslog+tcp: malformed (1, "), "{said}");
+    assert!(doubts(&node.client()).is_null());
+}
+
+#[test]
+fn answers_warn_of_datagrams_that_the_node_has_dropped() {
+    let _turn = Weight::Heavy.turn();
+    let (_directory, node, address) = start(&["syslog+udp"], with_full_disk);
+    let (client, socket) = (&node.client(), UdpSocket::bind("127.0.0.1:0").unwrap());
+    assert!(doubts(client).is_null());
+    (0..400).for_each(|_| _ = socket.send_to(&[b'x'; 60_000], address).unwrap());
+    eventually(LONG_TIMEOUT, "answers warn", || (doubts(client)[0]["reason"] == "uncollected").then_some(()));
 }
 
 #[test]
@@ -211,6 +222,11 @@ fn each_protocol_announces_a_cut_where_its_clients_look() {
     }
     assert!(post(client, "/gelf", document.to_string()).text().contains(cause));
     assert_eq!(find_all(client, r#"{service_name=~".+"} | truncated="true""#).lines.into_values().sum::<u64>(), 4);
+}
+
+fn doubts(client: &Client) -> Value {
+    let reply = client.get_with("/loki/api/v1/query_range", &[("query", "{job=`syslog`}")]);
+    reply.expect("the node answers").json()["doubts"].take()
 }
 
 pub(super) fn post(client: &Client, path: &str, body: String) -> Reply {

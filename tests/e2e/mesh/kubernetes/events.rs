@@ -118,6 +118,10 @@ fn the_events_of_a_tenant_at_its_limit_wait_while_others_pass() {
     logmesh(&mesh, "limits set active_streams_max none --tenant shop --yes");
     eventually(SHORT_TIMEOUT, "the problem ends", || source(&mesh, 0)["problem"].is_null().then_some(()));
     wait("shop", 3);
+    for (tenant, reason) in [("shop", json!("uncollected")), ("bank", Value::Null)] {
+        let answer = logmesh(&mesh, &format!("query {{job=`kubernetes-events`}} --tenant {tenant} --json"));
+        assert_eq!(serde_json::from_str::<Value>(&answer).unwrap()["doubts"][0]["reason"], reason, "{answer}");
+    }
 }
 
 fn start(api: &ApiServer, members: usize, settings: &[(&str, &str)]) -> Mesh {

@@ -9,7 +9,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use logmesh_ingest::{Accepted, Arrival, BodyError, gelf, syslog};
+use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_runtime::clock::Clock;
 use logmesh_runtime::metrics::Metrics;
+use logmesh_runtime::policies::uncollected::AHEAD;
 use logmesh_settings::config::Config;
 use logmesh_settings::config::listen::{Endpoint, Listen, Protocol};
 use parking_lot::Mutex;
@@ -29,6 +32,8 @@ pub(super) struct Sink {
     pub(super) stop: Stop,
     /// The time of the last warning for each reason.
     pub(super) warned: Mutex<BTreeMap<Loss, Instant>>,
+    /// The latest time of which answers know that it lacks messages.
+    pub(super) announced: Mutex<Option<TimeRange>>,
     /// The memory of the unfinished lines of all Forward connections.
     pub(super) pieces_bytes: AtomicUsize,
 }
@@ -87,8 +92,16 @@ impl Sink {
 
     /// Counts lost messages, and logs the cause unless this reason was logged recently.
     pub(super) fn on_loss(&self, loss: Loss, count: u64, cause: impl Display) {
+        self.on_loss_since(Clock::timestamp(), loss, count, cause);
+    }
+
+    /// Like [`Sink::on_loss`], for messages that have waited since `arrival`.
+    fn on_loss_since(&self, arrival: Timestamp, loss: Loss, count: u64, cause: impl Display) {
         if count == 0 {
             return;
+        }
+        if loss.is_caused_by_node(self.endpoint.protocol) {
+            self.announce(arrival);
         }
         self.metrics.listeners.on_dropped(self.endpoint.scheme, loss.name(), count);
         let mut warned = self.warned.lock();
@@ -96,6 +109,18 @@ impl Sink {
             warned.insert(loss, Instant::now());
             warn!(endpoint = %self.endpoint, reason = loss.name(), count, %cause, "dropped incoming logs");
         }
+    }
+
+    /// Makes answers warn of the time since `arrival`. A stopping node waits for that.
+    fn announce(&self, arrival: Timestamp) {
+        let (now, mut announced) = (Clock::timestamp(), self.announced.lock());
+        if announced.is_some_and(|range| range.contains(arrival) && range.contains(now)) {
+            return;
+        }
+        let lost = TimeRange { start: arrival.saturating_sub(TRANSIT_MAX), end: now.saturating_add(AHEAD) };
+        *announced = Some(lost);
+        let (intake, tenant) = (self.intake.clone(), self.endpoint.tenant.clone());
+        self.stop.spawn(async move { intake.note_loss(tenant, lost).await });
     }
 
     /// Returns whether the batch is durable.
@@ -109,15 +134,18 @@ impl Sink {
             // Other nodes get their copies anyway. Waiting for them would only delay the next messages.
             delivery.copies = 1;
         }
-        let order = self.intake.order(&delivery.tenant);
+        let (order, arrival) = (self.intake.order(&delivery.tenant), Clock::timestamp());
         let store = self
             .intake
             .store_retrying(delivery, batch.bytes, move |limits, now| decode(Arrival { limits, now, order: &order }));
         let outcome = self.stop.storing.run_until_cancelled(store).await;
         match &outcome {
-            Some(Ok(stored)) => self.on_loss(Loss::Rejected, stored.accepted.rejected.count, &stored.accepted.rejected),
+            Some(Ok(stored)) => {
+                let rejected = &stored.accepted.rejected;
+                self.on_loss_since(arrival, Loss::Rejected, rejected.count, rejected);
+            }
             Some(Err(error)) => self.on_loss(Loss::Malformed, batch.count as u64, error),
-            None => self.on_loss(Loss::Stopped, batch.count as u64, IntakeError::Stopping),
+            None => self.on_loss_since(arrival, Loss::Stopped, batch.count as u64, IntakeError::Stopping),
         }
         matches!(outcome, Some(Ok(_)))
     }
@@ -131,6 +159,16 @@ pub(super) struct Batch {
 }
 
 impl Loss {
+    /// Tells whether the node has dropped messages that were valid and welcome.
+    fn is_caused_by_node(self, protocol: Protocol) -> bool {
+        match self {
+            Self::Connections | Self::Overflow | Self::Stopped => true,
+            // Forward has no limit that rejects, only events that are no logs.
+            Self::Rejected => protocol != Protocol::Forward,
+            Self::Forbidden | Self::Incomplete | Self::Malformed => false,
+        }
+    }
+
     fn name(self) -> &'static str {
         match self {
             Self::Forbidden => "forbidden",
@@ -144,5 +182,7 @@ impl Loss {
     }
 }
 
+/// The assumed maximum time between the timestamp of a message and its arrival. A guess.
+const TRANSIT_MAX: Duration = Duration::from_secs(60);
 /// Minimum time between warnings with the same endpoint and reason. The node's log may be sent to this listener.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
