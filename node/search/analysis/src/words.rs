@@ -8,7 +8,7 @@ mod read;
 mod spellings;
 mod translate;
 
-use logmesh_logql::{CompareOp, LogExpr, Phrase, Quantity, label_of};
+use logmesh_logql::{CompareOp, LineFilter, LineOp, LinePattern, LogExpr, Phrase, Quantity, Stage, label_of};
 use thiserror::Error;
 
 pub use kind::{is_bare_matcher, is_calculation, is_meant_as_logql};
@@ -325,6 +325,19 @@ impl Test {
     }
 }
 
+/// Returns whether a query has the filter for a word with a star in its middle. It finds fewer lines than other words do.
+pub fn has_wildcard(log: &LogExpr) -> bool {
+    let is_wildcard = |LineFilter { op, alternatives }: &LineFilter| {
+        matches!(op, LineOp::Match | LineOp::NotMatch)
+            && alternatives.iter().any(|pattern| matches!(pattern, LinePattern::Text(regex) if regex.contains(STAR)))
+    };
+    log.stages.iter().any(|stage| match stage {
+        Stage::LineFilter(filter) => is_wildcard(filter),
+        Stage::LabelsOrWords(_, filters) => filters.iter().any(is_wildcard),
+        _ => false,
+    })
+}
+
 /// Returns the label that a field has in the query for a search.
 pub fn field_label(key: &str) -> String {
     match Test::of_key(key, Value::Present) {
@@ -406,6 +419,9 @@ const CASES: [fn(&str) -> String; 4] = [str::to_lowercase, str::to_uppercase, ca
 }];
 /// The names with which a label filter cannot begin.
 const RESERVED: [&str; 4] = ["json", "logfmt", "unpack", "decolorize"];
+
+/// The regular expression for a star within a word. Saved queries have it, and [`has_wildcard`] recognises them by it.
+const STAR: &str = r#"[^\s",]*"#;
 
 #[cfg(test)]
 mod tests;

@@ -107,6 +107,21 @@ fn a_key_in_another_script_has_one_name_in_lines_and_in_metadata() {
     }
 }
 
+#[test]
+fn a_star_within_a_word_leaves_a_gap_in_the_answer() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let client = &mesh.client(0);
+    push_recent(client, "shop", &[json!(["q=c%6Fnnected"])]);
+    for (typed, has_gap) in [("conn*ed", true), ("-conn*ed", true), ("a:b OR conn*ed", true), ("conn* *ed", false)] {
+        let log = translate(client, typed);
+        for query in [format!("sum(count_over_time({log} [1h]))"), log] {
+            let doubt = &ask(client, "/loki/api/v1/query_range", &[("query", &query)])["doubts"][0];
+            assert_eq!(doubt["reason"] == "wildcard" && doubt["gap"] == true, has_gap, "{query}: {doubt}");
+        }
+    }
+}
+
 /// Returns a message unless a search finds and counts exactly the lines with these names.
 fn check(client: &Client, typed: &str, expected: &str) -> Option<String> {
     let reply = client.get_with("/logmesh/v1/words", &[("words", typed)]).unwrap();

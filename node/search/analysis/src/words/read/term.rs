@@ -6,7 +6,7 @@ use std::net::Ipv6Addr;
 
 use logmesh_logql::{CompareOp, Phrase, parse_quantity};
 
-use super::super::{KEYS_MAX, Node, Term, Test, Value, WordsError};
+use super::super::{KEYS_MAX, Node, STAR, Term, Test, Value, WordsError};
 
 /// The sign after the name of a field.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,7 +43,7 @@ fn wildcard(word: &str) -> Option<Test> {
         |letter: Option<char>| if letter.is_some_and(|it| it.is_ascii_alphanumeric()) { r"(?:\b|_)" } else { "" };
     let (start, end) = (edge(word.chars().next()), edge(word.chars().next_back()));
     (parts.len() > 1 && parts.iter().all(is_word))
-        .then(|| Test::Wildcard(format!("(?i){start}{}{end}", parts.join(r#"[^\s",]*"#))))
+        .then(|| Test::Wildcard(format!("(?i){start}{}{end}", parts.join(STAR))))
 }
 
 /// Returns the test for text without quotes. Punctuation around it seldom matters, and JSON has it elsewhere.
