@@ -133,6 +133,7 @@ fn an_expired_hour_that_a_deletion_cannot_reach_is_incomplete() {
     // A mesh without the records stands for their expiry, and one without the deletion for its end.
     let (client, expired) =
         (later.client(0), Export { node: later.client(0).url(""), ..Export::new(&mesh, "out", QUERY) });
+    push_lines(&client, "web", &[(hour(1), "mistake"), (hour(1) + 1, "secret")]);
     expired.run(0, &[]);
     delete(&client, r#"{app="web"} |= "mistake""#);
     assert!(expired.run(4, &[]).contains("deleted ones"));

@@ -113,7 +113,7 @@ fn answers_are_incomplete_until_an_interrupted_restore_is_repeated_or_given_up()
         made["backup"].as_str().unwrap().to_owned()
     };
     let (older, elsewhere) = (backup(&place), old.directory().join("elsewhere"));
-    push_hour(&old.client(0), now - 1000, 4, 10);
+    push_hour(&old.client(0), now - 1000, 5, 10);
     backup(&elsewhere);
     let interrupted = backup(&place);
     let restore = |flags: &str| run_to_end(&new.nodes[0], &format!("restore --from {}{flags}", place.display()));

@@ -38,6 +38,7 @@ fn a_restore_brings_no_deletion_that_the_previous_level_lacks() {
     let _turn = Weight::Light.turn();
     let risen = Mesh::start(1, &[]);
     let place = risen.directory().join("backups");
+    assert_eq!(risen.client(0).post("/logmesh/v1/lines?app=web", &[], b"hunter2\n").unwrap().status, 204);
     risen.client(0).run("delete --text hunter2 --yes");
     risen.client(0).run(&format!("backup --to {}", place.display()));
     let node = NodePlan { seeds: vec![free_address().to_string()], ..NodePlan::new(risen.directory(), "late") }.start();
