@@ -20,7 +20,7 @@ use futures::stream::{SplitSink, SplitStream};
 use futures::{SinkExt, StreamExt};
 use logmesh_logql::{self as logql, Direction, Encoding, Expr, Merge, MergedEntry, Plan, QueryParams, StreamMatcher};
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Completeness, Doubt};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{Follow, MeshTail, TailEvent};
@@ -297,13 +297,14 @@ impl Session<'_> {
         let stored = self.last_query.0.missing.iter().filter(|missing| !is_listed(missing.node));
         let missing: Vec<_> = stored.chain(&not_followed.missing).cloned().collect();
         let (unjoined, archive) = (self.last_query.0.unjoined.clone(), self.last_query.0.archive.clone());
+        let unsearched = self.last_query.0.notices.clone().into_iter().filter(|(_, doubt)| *doubt == Doubt::Unsearched);
         self.buffer.set_completeness(Completeness {
             complete: missing.is_empty() && unjoined.is_none() && archive.is_empty() && not_followed.complete,
             missing,
             unjoined,
             archive,
             names: self.last_query.0.names.clone().into_iter().chain(not_followed.names).collect(),
-            notices: not_followed.notices,
+            notices: unsearched.chain(not_followed.notices).collect(),
             forwarded: self
                 .request
                 .caller
@@ -314,6 +315,9 @@ impl Session<'_> {
     }
 
     fn add(&mut self, entries: Vec<MergedEntry>) {
+        // Only another query can tell whether such an entry was sent with the labels of the token.
+        let is_open = |entry: &MergedEntry| self.request.allowed.iter().any(|allowed| allowed.is_open(&entry.stream));
+        self.last_query.0.complete &= !entries.iter().any(is_open);
         let allowed = entries.into_iter().filter(|entry| self.request.may_read(&entry.stream));
         allowed.for_each(|entry| self.buffer.add(entry, Instant::now()));
     }

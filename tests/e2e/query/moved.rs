@@ -71,8 +71,19 @@ fn a_tail_matches_moved_labels_but_the_selector_of_a_token_does_not() {
     }
     tails[0].1.assert_exactly(["a1", "a2", "plain", "last"]);
     tails[1].1.assert_exactly(["plain", "last"]);
-    assert_eq!(Vec::from_iter(find_all(member, "{team=~`a|b`}").lines.into_keys()), ["last", "plain"]);
-    assert_eq!(ask(member, "label/l0/values", "{team=`a`}").as_array().map_or(0, Vec::len), 0);
+    let (tail, received) = &mut tails[1];
+    tail.read_until(received, LONG_TIMEOUT, "the warning", |received| {
+        format!("{received:?}").contains("into metadata")
+    });
+    let found = find_all(member, "{team=~`a|b`}");
+    assert!(!found.complete && Vec::from_iter(found.lines.into_keys()) == ["last", "plain"]);
+    let values = member.get_with("/loki/api/v1/label/l0/values", &[("query", "{team=`a`}")]).unwrap();
+    assert_eq!((values.json()["data"].as_array().map_or(0, Vec::len), values.is_complete()), (0, false));
+    // Neither a query for other streams nor another team lacks anything.
+    assert!(find_all(member, "{team=`a`, l0=``}").complete);
+    let others = &admin.with_token(&mesh.token("read&selector=%7Bteam!~%22a%7Cb%7C%22%7D"));
+    let found = find_all(others, "{service_name=~`.+`}");
+    assert!(found.complete && Vec::from_iter(found.lines.into_keys()) == ["filler"]);
 }
 
 #[test]

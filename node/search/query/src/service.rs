@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use logmesh_api::explain::Explanation;
 use logmesh_logql::Plan;
+use logmesh_protocol::level::Feature;
 use logmesh_protocol::query::{Arrival, Completeness, Doubt, Forwarded};
 use logmesh_runtime::limits::Limiter;
 use logmesh_runtime::mesh::Join;
@@ -221,11 +222,12 @@ impl QueryService {
             return Err(QueryError::Busy(why.to_owned()));
         };
         let queued = if scope.shows_cost() { began.elapsed() } else { Duration::ZERO };
-        let open = (self.live_nodes() > 1).then(|| OpenStreams::of(self.coordinator.mesh.level(), &work)).flatten();
+        let off = self.coordinator.mesh.level().require(Feature::MovedLabels).err().filter(|_| self.live_nodes() > 1);
+        let searches = OpenStreams::of(scope, &work, off);
         // A slow archive makes an answer incomplete, so it must not take all of the time.
         let results = timeout(self.timeout, self.coordinator.run(scope, work, admitted, self.timeout / 10 * 9)).await;
         let mut results = results.map_err(|_| QueryError::TimedOut(self.timeout))??;
-        if let Some(open) = open {
+        for open in searches {
             Box::pin(open.note_in(&mut results, &self.coordinator, scope, self.timeout)).await;
         }
         results.explanation.seconds.queue = queued.as_secs_f64();
