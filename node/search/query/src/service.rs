@@ -271,5 +271,5 @@ impl Cost {
     }
 }
 
-const UNCOLLECTED: &str =
-    "a host has lost lines of this time before they were collected; a query with `| collect_gap!=\"\"` shows which";
+const UNCOLLECTED: &str = "a host has lost lines of this time before they were stored; a query with `| collect_gap!=\"\"` shows the gaps of \
+     collection, and `logmesh status` recent drops of sockets and Kubernetes events that wait";
