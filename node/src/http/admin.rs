@@ -238,10 +238,9 @@ impl App {
         let seen = self.seen.borrow().clone();
         self.metrics.members_live.set(seen.view.peers.values().filter(|peer| peer.live).count() as i64);
         self.metrics.tail_followers.set(self.feed.followers() as i64);
-        let refused =
-            |settings| seen.refused.values().filter(|why| matches!(why, PeerRefusal::Settings(_)) == settings).count();
-        self.metrics.refused_settings.set(refused(true) as i64);
-        self.metrics.refused_versions.set(refused(false) as i64);
+        let refused = |is: fn(&PeerRefusal) -> bool| seen.refused.values().filter(|why| is(why)).count() as i64;
+        self.metrics.refused_settings.set(refused(|why| matches!(why, PeerRefusal::Settings(_))));
+        self.metrics.refused_versions.set(refused(|why| matches!(why, PeerRefusal::Level(_))));
         set_counter(&self.metrics.gossip_refused, self.gossip.counters().refused);
         let net = self.net.counters();
         set_counter(&self.metrics.net_refused, net.connections_refused + net.handshakes_failed);

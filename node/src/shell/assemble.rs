@@ -65,9 +65,9 @@ pub(super) struct Assembled {
 }
 
 pub(super) fn assemble(components: Components) -> Assembled {
+    let (metrics, holds) = (metrics_of(&components.store, &components.jobs), held::open(&components));
     let Components { node, clock, config, jobs, store, network, replica, settings, seen, auth, .. } = components;
-    let (metrics, held) = (metrics_of(&store, &jobs), held::open(&config, &store, &seen, &network.gossip));
-    let outside = Outside { store: &store, network: &network, metrics: &metrics, holds_records: held::watch(&held) };
+    let outside = Outside { store: &store, network: &network, metrics: &metrics, holds_records: holds.watch() };
     let Machine { mesh, stopped, state, deleted, feed, policies } =
         Machine::start(&jobs, replica, clock, outside, &config);
     let Network { net, incoming, gossip, .. } = network;
@@ -86,7 +86,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
         local: local.clone(),
         admission,
         seen: seen.clone(),
-        holds_records: held::watch(&held),
+        holds_records: holds.watch(),
         settings: settings.clone(),
         survey_timeout: SURVEY_TIMEOUT,
         silent_after: config.query.silent_after,
@@ -103,7 +103,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
         auth: auth(audit.recorder.clone()),
         trends: Trends::new(config.alerts.watch_after),
         certificates: components.certificates,
-        intake: Arc::new(intake.with_forwarding(forwarding.clone()).with_held(held)),
+        intake: Arc::new(intake.with_forwarding(forwarding.clone()).with_holds(holds)),
         forwarding,
         limiter,
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),

@@ -32,6 +32,9 @@ impl Inputs {
 
 pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     let Inputs { incoming: Incoming { frames, requests }, local, seen, join, reopen } = inputs;
+    if !app.intake.must_hide() {
+        app.settings.show();
+    }
     let jobs = &app.jobs;
     jobs.spawn("disk", (app.clone(), reopen), |(app, reopen)| tasks::watch_disk(app, reopen).boxed());
     jobs.spawn("peers", (app.clone(), seen), |(app, seen)| tasks::watch_gossip(app, seen).boxed());

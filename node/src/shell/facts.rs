@@ -4,20 +4,25 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use logmesh_protocol::replica::Replica;
+use logmesh_query::HOLDS_RECORDS;
 use logmesh_query::locked_out::{LOCKED_OUT, LockedOut};
+use logmesh_runtime::announce::RULES;
 use logmesh_runtime::facts::{
     ABSENT, DROPS_NEARLY_ALL, FAILING_RECEIVERS, FORMER, TENANTS, encode_absent, encode_former, encode_tenants,
 };
 use logmesh_runtime::jobs::Outcome;
 use logmesh_runtime::mesh::Join;
-use tokio::time::sleep;
+use tokio::time::timeout;
 use tracing::warn;
 
 use crate::app::App;
 
 /// Runs as long as the node. Gossip sends a fact only when it has changed.
 pub(super) async fn announce(app: &App) -> Outcome {
+    let mut policies = app.policies.watch();
     loop {
+        set(app, RULES, Some(app.policies.hash_of_rules()));
+        set(app, HOLDS_RECORDS, app.queries.coordinator.holds_records.borrow().then(|| "1".to_owned()));
         let drops_nearly_all = app.intake.drops().1.iter().any(|drops| drops.is_nearly_all());
         set(app, DROPS_NEARLY_ALL, drops_nearly_all.then(|| "1".to_owned()));
         set(app, TENANTS, Some(encode_tenants(&app.limiter.active_tenants())));
@@ -26,7 +31,7 @@ pub(super) async fn announce(app: &App) -> Outcome {
         set(app, FORMER, former(app).await);
         let locked_out = LockedOut::at(&app.gossip.undecryptable_sources(), &app.seen.borrow());
         set(app, LOCKED_OUT, locked_out.fact());
-        sleep(PAUSE).await;
+        timeout(PAUSE, policies.changed()).await.unwrap_or(Ok(()))?;
     }
 }
 

@@ -4,44 +4,39 @@
 //! because that seed may have rules. A forwarder gets the rules with its terms.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::join_all;
-use logmesh_gossip::{Gossip, Seed};
-use logmesh_intake::Held;
+use logmesh_gossip::Seed;
 use logmesh_intake::forwarding::has_terms;
+use logmesh_intake::{Held, Holds};
 use logmesh_protocol::replica::{Durability, Input, Replica};
 use logmesh_query::HOLDS_RECORDS;
-use logmesh_runtime::announce::Seen;
+use logmesh_runtime::announce::has_other_rules;
 use logmesh_runtime::jobs::Outcome;
 use logmesh_runtime::mesh::Join;
-use logmesh_settings::config::Config;
-use logmesh_store::Store;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info};
 
+use super::assemble::Components;
 use super::facts::set;
 use super::join::JOIN_WAIT;
 use super::probe::{Probe, probe};
 use crate::app::{App, SharedApp};
 
-/// Returns `None` if the node knows its rules. Call it before the node gossips its settings, so that no peer takes it for
-/// one that does.
-pub(super) fn open(config: &Config, store: &Store, seen: &Seen, gossip: &Gossip) -> Option<Arc<Held>> {
+/// Call it before the node gossips its settings, so that no peer takes a new node for one that knows the rules.
+pub(super) fn open(Components { config, store, seen, network, replica, .. }: &Components) -> Holds {
     if config.is_forwarder() {
-        return Held::open(store, !has_terms(&config.own.data), TERMS_WAIT).map(Arc::new);
+        return Holds::open(&config.own.data, store, !has_terms(&config.own.data), TERMS_WAIT);
     }
-    let held = Held::open(store, seen.names.is_empty() && !config.own.seeds.is_empty(), JOIN_WAIT)?;
-    gossip.set_fact(NEW, WAITING.to_owned()).expect("a starting node has few facts");
-    Some(Arc::new(held))
-}
-
-/// Returns whether the node holds records.
-pub(super) fn watch(held: &Option<Arc<Held>>) -> watch::Receiver<bool> {
-    held.as_ref().map_or_else(|| watch::channel(false).1, |held| held.has_records.subscribe())
+    let is_new = seen.names.is_empty() && !config.own.seeds.is_empty();
+    let mut holds = Holds::open(&config.own.data, store, is_new, JOIN_WAIT);
+    holds.must_hide = is_new && !config.own.with_unredacted_logs && holds.are_logs_unchecked(store, replica);
+    if holds.current().is_some() {
+        network.gossip.set_fact(NEW, WAITING.to_owned()).expect("a starting node has few facts");
+    }
+    holds
 }
 
 /// Starts the job, if the node may hold records.
@@ -69,12 +64,28 @@ async fn wait_for_rules(app: &App, held: &Held) {
     let mut seeds = Seeds { next_probe: Instant::now() + PROBE_PAUSE, probed: 0, is_told: false };
     loop {
         set(app, HOLDS_RECORDS, held.has_records.borrow().then(|| "1".to_owned()));
-        if held.informed.is_cancelled() || knows_rules(app, &mut seeds).await && are_policies_durable(app).await {
+        if app.settings.is_hidden() {
+            show_if_harmless(app, &mut seeds).await;
+        } else if held.informed.is_cancelled() || knows_rules(app, &mut seeds).await && are_policies_durable(app).await
+        {
             break;
         }
         sleep(LOOK_EVERY).await;
     }
     set(app, NEW, None);
+}
+
+async fn show_if_harmless(app: &App, seeds: &mut Seeds) {
+    let (snapshot, own) = (app.gossip.watch().borrow().clone(), app.policies.hash_of_rules());
+    let live = Vec::from_iter(snapshot.peers.iter().filter(|peer| peer.live));
+    let addresses = Vec::from_iter(live.iter().map(|peer| peer.address));
+    let has_looked = !live.is_empty() || matches!(*app.join.borrow(), Join::Joined(_));
+    let is_known = live.iter().any(|peer| !peer.facts.contains_key(NEW));
+    if live.iter().all(|peer| has_other_rules(&peer.facts, &own) == Some(false))
+        && (is_known || has_looked && seeds.have_answered(app, &addresses).await)
+    {
+        app.settings.show();
+    }
 }
 
 async fn knows_rules(app: &App, seeds: &mut Seeds) -> bool {

@@ -111,12 +111,16 @@ pub(super) async fn watch_gossip(app: &App, seen: &watch::Sender<Arc<Seen>>) -> 
     let mut was_full = false;
     let (mut changes, mut level) = (settings.watch(), mesh.watch_level());
     loop {
-        let snapshot = snapshots.borrow_and_update().clone();
+        let (gossiped, is_hidden) = (snapshots.borrow_and_update().clone(), settings.is_hidden());
+        let snapshot = if is_hidden { Arc::default() } else { gossiped.clone() };
         merge_all(settings, snapshot.peers.iter().map(|peer| &*peer.facts)).await;
         let before = seen.borrow().clone();
         let levels = Levels::KNOWN.at(*level.borrow_and_update());
-        let now =
+        let mut now =
             announce::read(&snapshot, &changes.borrow_and_update().0.clone(), levels, &before).remembering(&before);
+        if is_hidden {
+            now.refused = announce::refused_for_rules(&gossiped, &app.policies.hash_of_rules());
+        }
         for (node, why) in now.refused.iter().filter(|(node, why)| refused.get(node) != Some(*why)) {
             error!(%node, "peer refused: {why}");
         }
@@ -143,6 +147,7 @@ pub(super) async fn watch_gossip(app: &App, seen: &watch::Sender<Arc<Seen>>) -> 
             changed = snapshots.changed() => changed?,
             changed = changes.changed() => changed?,
             changed = level.changed() => changed?,
+            () = settings.until_shown(), if is_hidden => {}
         }
     }
 }

@@ -11,7 +11,7 @@ use std::thread::{self, JoinHandle};
 use tempfile::TempDir;
 
 use crate::harness::{
-    LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, Weight, binary, eventually, free_address, is_root, records,
+    LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, Weight, binary, eventually, find_all, free_address, is_root, records,
     run_logmesh,
 };
 
@@ -192,6 +192,35 @@ fn a_new_host_learns_which_of_its_logs_break_the_rules_of_the_mesh() {
     }
     let left = b.run(&["query", SELECTOR, "--tenant", "shop", "--output", "raw"]).expect("the query succeeds");
     assert!(left.contains("harmless") && !left.contains("hunter2") && !left.contains("healthz"), "{left}");
+}
+
+#[test]
+fn records_between_the_join_and_the_restart_pass_the_rules_of_the_mesh() {
+    let _turn = Weight::Light.turn();
+    let (mut a, mut b) = (Host::start("a", ""), Host::start("b", ""));
+    let push = |line: &[u8]| b.node.client().post("/logmesh/v1/lines?app=before", &[], line).expect("the node answers");
+    a.run(&["rules", "add", "passwords", "--redact", "--preset", "password"]).expect("the rule is added");
+    push(b"harmless");
+    let invitation = a.invite("10m");
+    let (order, client) = (b.file("b/node.joining"), b.node.client());
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            eventually(LONG_TIMEOUT, "the order to hold arrives", || order.exists().then_some(()));
+            eventually(LONG_TIMEOUT, "the node holds a record during the second check", || {
+                client.post("/logmesh/v1/lines?app=during", &[], b"harmless").ok()?;
+                (!find_all(&client, SELECTOR).complete).then_some(())
+            });
+        });
+        b.join(&invitation.address, &invitation.token, &[]).expect("b joins");
+    });
+    assert!(invitation.succeeds());
+    push(b"login password=hunter2");
+    a.restart();
+    b.restart();
+    a.wait_lines(2);
+    let lines = a.run(&["query", SELECTOR, "--output", "raw"]).expect("the query succeeds");
+    assert!(lines.contains("password=[redacted]"), "{lines}");
+    eventually(LONG_TIMEOUT, "the order to hold ends", || (!order.exists()).then_some(()));
 }
 
 #[test]

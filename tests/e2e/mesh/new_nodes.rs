@@ -140,6 +140,38 @@ fn held_records_of_any_age_are_stored() {
     assert!(older.contains("long 40"), "{older}");
 }
 
+#[test]
+fn a_node_with_logs_of_its_own_joins_a_mesh_with_other_rules_only_with_consent() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    mesh.client(0).run("rules add passwords --redact --preset password --yes");
+    let [mut unruled, mut ruled] = ["unruled", "ruled"].map(|name| {
+        let mut plan = mesh.plan(name);
+        let seeds = std::mem::take(&mut plan.seeds);
+        let mut node = plan.start();
+        node.wait_ready();
+        if name == "ruled" {
+            node.client().run("rules add passwords --redact --preset password --yes");
+        }
+        push(&node.client(), &[name]);
+        assert!(node.terminate().success());
+        node.plan.seeds = seeds;
+        node.start();
+        node
+    });
+    ruled.wait_ready();
+    unruled.wait_unready("node.with_unredacted_logs");
+    push(&unruled.client(), &["held"]);
+    assert_eq!(wait_complete(&mesh.client(0)), [redacted("ruled")]);
+
+    assert!(unruled.terminate().success());
+    unruled.plan = unruled.plan.clone().set("LOGMESH_WITH_UNREDACTED_LOGS", "true");
+    unruled.restart();
+    unruled.wait_ready();
+    let all = [redacted("held"), redacted("ruled"), format!("unruled password={SECRET}")];
+    assert_eq!(wait_complete(&unruled.client()), all);
+}
+
 fn stopped_mesh_with_rules() -> Mesh {
     let mut mesh = Mesh::start(1, &[]);
     mesh.client(0).run("rules add passwords --redact --preset password --yes");

@@ -6,6 +6,7 @@ mod enforce;
 mod error;
 mod given;
 mod held;
+mod holds;
 mod known;
 mod rewrite;
 
@@ -37,6 +38,7 @@ use self::enforce::{Rules, charge_waste, enforce};
 pub use self::error::IntakeError;
 use self::given::GivenTimes;
 pub use self::held::Held;
+pub use self::holds::Holds;
 pub use self::known::Known;
 use crate::forwarding::{Closed, Forwarding};
 use crate::rules::Rule;
@@ -67,7 +69,7 @@ pub struct Intake {
     is_in_pod: bool,
     metrics: Arc<Metrics>,
     forwarding: Option<Arc<Forwarding>>,
-    held: Option<Arc<Held>>,
+    holds: Option<Arc<Holds>>,
 }
 
 /// Describes records that arrive together.
@@ -149,7 +151,7 @@ impl Intake {
             join_deadline: has_met.then(|| Instant::now() + RETURN_WAIT),
             metrics: metrics.clone(),
             forwarding: None,
-            held: None,
+            holds: None,
         }
     }
 

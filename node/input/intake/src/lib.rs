@@ -6,4 +6,4 @@ mod intake;
 pub mod listen;
 pub mod rules;
 
-pub use intake::{Admitted, Delivery, Held, Intake, IntakeError, Known, Stored, run_blocking, run_decoder};
+pub use intake::{Admitted, Delivery, Held, Holds, Intake, IntakeError, Known, Stored, run_blocking, run_decoder};

@@ -82,6 +82,8 @@ pub enum PeerRefusal {
     Settings(Vec<Difference>),
     /// The peer works at no level of this node.
     Level(Mismatch),
+    /// The peer may have rules that the stored logs of this node have not passed.
+    Rules,
 }
 
 impl fmt::Display for PeerRefusal {
@@ -100,6 +102,10 @@ impl fmt::Display for PeerRefusal {
                 f.write_str(&commands.collect::<Vec<_>>().join(", "))
             }
             Self::Level(mismatch) => mismatch.fmt(f),
+            Self::Rules => f.write_str(
+                "its rules may redact or drop logs that this node has stored while it was alone; check them with `logmesh \
+                 invite` and `logmesh join`, or set node.with_unredacted_logs to let all members serve them as they are",
+            ),
         }
     }
 }
@@ -182,6 +188,19 @@ pub fn read(snapshot: &Snapshot, settings: &MeshSettings, levels: Levels, before
         seen.view.peers.insert(peer.node, Peer { live: peer.live && mismatch.is_none(), boot: peer.boot, said });
     }
     seen
+}
+
+/// Tells whether a peer has rules, and other ones than the `own` value of [`RULES`] stands for. Returns `None` until its
+/// announcement has arrived. Without that fact, as in release 0.3.0, any policy may be a rule.
+pub fn has_other_rules(facts: &BTreeMap<String, String>, own: &str) -> Option<bool> {
+    let differs = facts.get(RULES).map(|theirs| !theirs.is_empty() && theirs != own);
+    facts.contains_key(MEMBERS).then(|| differs.unwrap_or_else(|| facts.contains_key(POLICIES)))
+}
+
+/// Returns the live peers that a node with unchecked logs refuses, because they [have other rules](has_other_rules).
+pub fn refused_for_rules(snapshot: &Snapshot, own: &str) -> BTreeMap<NodeId, PeerRefusal> {
+    let refused = snapshot.peers.iter().filter(|peer| peer.live && has_other_rules(&peer.facts, own) == Some(true));
+    refused.map(|peer| (peer.node, PeerRefusal::Rules)).collect()
 }
 
 /// Returns the facts of an announcement.
@@ -281,6 +300,8 @@ pub const LEVELS: &str = "message_versions";
 pub const MESH_SETTINGS: &str = "mesh_settings";
 /// The fact with the id of the archive with which a node has caught up. Empty while the node has not.
 pub const ARCHIVE_READ: &str = "archive_read";
+/// The fact with a hash of the rules that redact, drop or sample. Empty if the node has none.
+pub const RULES: &str = "rules";
 const MEMBERS: &str = "members";
 const DELETIONS: &str = "deletions";
 const ERASED: &str = "erased";

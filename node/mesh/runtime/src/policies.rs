@@ -103,6 +103,16 @@ impl Policies {
         self.table.borrow().clone()
     }
 
+    /// Returns a hash of the rules that redact, drop or sample, or nothing if there are none.
+    pub fn hash_of_rules(&self) -> String {
+        let table = self.table();
+        let rules = Vec::from_iter(table.with_prefix(kinds::Kind::Rule.prefix()));
+        if rules.is_empty() {
+            return String::new();
+        }
+        blake3::hash(serde_json::json!(rules).to_string().as_bytes()).to_string()
+    }
+
     /// Returns a channel with the current table.
     pub fn watch(&self) -> watch::Receiver<Arc<PolicyTable>> {
         self.table.subscribe()

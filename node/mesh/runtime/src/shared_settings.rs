@@ -9,6 +9,7 @@ use logmesh_protocol::mesh_settings::{MeshSetting, MeshSettings};
 use logmesh_protocol::replica::Input;
 use logmesh_store::Store;
 use tokio::sync::{Mutex, watch};
+use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use crate::announce;
@@ -20,18 +21,34 @@ pub struct SharedSettings {
     /// Locked while a change is saved, so that changes are saved in order.
     settings: Mutex<MeshSettings>,
     current: watch::Sender<(MeshSettings, MeshWide)>,
+    /// Cancelled when the node begins to publish its settings.
+    shown: CancellationToken,
     store: Store,
     gossip: Arc<Gossip>,
     mesh: Mesh,
 }
 
 impl SharedSettings {
-    /// Publishes the settings with which the node starts.
+    /// Returns the settings with which the node starts. Peers ignore the node until [`SharedSettings::show`].
     pub fn new(settings: MeshSettings, (store, gossip, mesh): (Store, Arc<Gossip>, Mesh)) -> Self {
         let current = watch::Sender::new((settings.clone(), MeshWide::of(&settings)));
-        let shared = Self { settings: Mutex::new(settings), current, store, gossip, mesh };
-        shared.publish();
-        shared
+        Self { settings: Mutex::new(settings), current, shown: CancellationToken::new(), store, gossip, mesh }
+    }
+
+    /// Publishes the settings and all later changes.
+    pub fn show(&self) {
+        self.shown.cancel();
+        self.publish();
+    }
+
+    /// Tells whether peers still ignore this node.
+    pub fn is_hidden(&self) -> bool {
+        !self.shown.is_cancelled()
+    }
+
+    /// Waits for [`SharedSettings::show`].
+    pub async fn until_shown(&self) {
+        self.shown.cancelled().await;
     }
 
     /// Returns the values that apply now.
@@ -74,7 +91,9 @@ impl SharedSettings {
         }
         *settings = merged.clone();
         self.current.send_replace((merged.clone(), MeshWide::of(&merged)));
-        self.publish();
+        if !self.is_hidden() {
+            self.publish();
+        }
         self.mesh.tell(Input::Configure(merged)).await;
         Ok(())
     }

@@ -192,6 +192,7 @@ impl Node {
         let gossip =
             Arc::new(Gossip::start(logmesh_gossip::Settings { bind, advertise: bind, ..gossip }).await.unwrap());
         let settings = SharedSettings::new(MeshSettings::default(), (store.clone(), gossip.clone(), mesh.clone()));
+        settings.show();
         let (seen, join) = (watch::Sender::default(), watch::Sender::new(Join::Joined(None)));
         let (limiter, deleted) = (Arc::new(Limiter::with_rows(rows)), Deleted { masks: Arc::default() });
         let coordinator = Coordinator {

@@ -104,6 +104,8 @@ pub fn to_the_second(time: Timestamp) -> String {
     jiff::Timestamp::from_second(time.as_nanos().div_euclid(1_000_000_000)).unwrap_or_default().to_string()
 }
 
+/// A part of the warning about a node with held records.
+pub const HOLDS_BACK: &str = "holds back records until they have passed the rules of its mesh";
 /// The advice for a full disk.
 pub const DELETE_NOW: &str = "To delete old logs at once, shorten the retention and run `logmesh retention apply`";
 /// The problem of a node whose [`Balance`](super::status::Balance) is stuck.

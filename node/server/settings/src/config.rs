@@ -119,6 +119,8 @@ pub struct Own {
     pub zone: String,
     /// This node's share of the data, relative to the others.
     pub weight: u8,
+    /// Whether a node that has been alone joins a mesh although its logs have not passed the rules of that mesh.
+    pub with_unredacted_logs: bool,
     /// How long all members must run this release before the level of the mesh rises.
     pub rise_after: Duration,
     /// Which events are logged, as a `tracing` filter.
@@ -300,6 +302,7 @@ impl Default for Own {
             name: String::new(),
             zone: machine.zone,
             weight: machine.weight,
+            with_unredacted_logs: false,
             rise_after: machine.rise_after,
             log: "info".to_owned(),
             log_format: LogFormat::Text,

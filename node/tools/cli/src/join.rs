@@ -2,6 +2,7 @@
 //! With an enrolment key, it makes the host a forwarder instead.
 
 mod forwarder;
+mod hold;
 mod stored;
 
 use std::io;
@@ -17,6 +18,7 @@ use logmesh_gossip::Secret;
 use logmesh_ingest::text::{read_file, read_line};
 use logmesh_settings::config::{AuthMode, parse_duration, show_duration};
 
+use self::hold::Hold;
 use super::consent::{Consent, say};
 use super::invitation::{self, Channel, Host, HostFlags, JoinToken, MESSAGE_TIMEOUT, Offer, Reply};
 use super::output::{printable, warn};
@@ -80,8 +82,7 @@ impl Join {
                 |source| Failure::File { what: "lost the other host; invite this one again".to_owned(), source };
             let (offer, ip): (Offer, _) =
                 (channel.receive(MESSAGE_TIMEOUT).await.map_err(broken)?, channel.local_ip()?);
-            let agreed = self.agrees(&host, running.as_ref(), &offer);
-            let accepted = agreed.and_then(|agreed| agreed.then(|| accept(&mut host, &offer, ip)).transpose());
+            let accepted = self.answer(&mut host, running.as_ref(), &offer, ip);
             let reply = match &accepted {
                 Ok(Some(address)) => Reply::Accepted { name: host.config.own.name.clone(), address: *address },
                 Ok(None) => Reply::Declined { why: "it was a dry run".to_owned() },
@@ -97,11 +98,17 @@ impl Join {
         joined.map_or(Ok(Exit::Done), |offer| host.meet(&offer.name, offer.address))
     }
 
-    /// Checks what joining would do, and needs consent if the mesh would serve logs against its rules. Returns false in a dry run.
-    fn agrees(&self, host: &Host, running: Option<&Status>, offer: &Offer) -> Result<bool, Failure> {
+    /// Checks what joining would do, and accepts the offer. Returns the mesh address of this node, or `None` in a dry run.
+    fn answer(
+        &self,
+        host: &mut Host,
+        running: Option<&Status>,
+        offer: &Offer,
+        ip: IpAddr,
+    ) -> Result<Option<SocketAddr>, Failure> {
         if host.config.is_forwarder() {
             // It brings nothing into the mesh, because it empties its store.
-            return self.consent.is_given(None);
+            return self.consent.is_given(None)?.then(|| accept(host, offer, ip)).transpose();
         }
         let is_member = running.is_some_and(|running| running.members.iter().any(|member| member.node == offer.node));
         let conflict = running.and_then(|running| conflict(running, offer)).or_else(|| match is_member {
@@ -112,14 +119,26 @@ impl Join {
             let conflict = printable(&conflict);
             return Err(Failure::NotDone(format!("{conflict}. Nothing has changed, but you need a new token")));
         }
-        let is_exposed = match offer.rules.as_deref() {
-            _ if is_member || !host.store_directory().exists() => false,
-            Some(rules) => !rules.is_empty() && stored::report(host, rules),
-            None => {
-                warn("the other host has not sent the rules of its mesh. They will not apply to the logs stored here");
-                true
-            }
-        };
+        let has_store = !is_member && host.store_directory().exists();
+        let is_exposed = has_store && stored::report(host, offer.rules.as_deref());
+        if has_store && !is_exposed && offer.rules.iter().any(|rules| !rules.is_empty()) {
+            say("The rules of the mesh match none of the records that this node has stored.\n");
+        }
+        if !self.agrees(is_exposed)? {
+            return Ok(None);
+        }
+        let hold = has_store.then(|| Hold::begin(host)).transpose()?;
+        // The node has stored further records since the check began.
+        if has_store && !is_exposed && stored::report(host, offer.rules.as_deref()) && !self.agrees(true)? {
+            return Ok(None);
+        }
+        let address = accept(host, offer, ip)?;
+        hold.into_iter().for_each(Hold::keep);
+        Ok(Some(address))
+    }
+
+    /// Needs consent if the mesh would serve logs against its rules. Returns false in a dry run.
+    fn agrees(&self, is_exposed: bool) -> Result<bool, Failure> {
         let agreed = match is_exposed && !self.with_unredacted_logs {
             true => self.consent.is_personal("Join with these logs?", "--with-unredacted-logs"),
             false => self.consent.is_given(None),

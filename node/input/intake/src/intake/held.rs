@@ -26,7 +26,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::{Admitted, Delivery, Intake, IntakeError, PAUSE_MAX, Stored, run_decoder};
+use super::{Admitted, Delivery, Holds, Intake, IntakeError, PAUSE_MAX, Stored, run_decoder};
 
 /// The records of a node that does not know its rules yet.
 pub struct Held {
@@ -84,7 +84,7 @@ impl Held {
 
     /// Returns `None` unless the node `is_new`, or an earlier run has ended before the release. Deliveries wait for the rules
     /// for `wait`. Blocks.
-    pub fn open(store: &Store, is_new: bool, wait: Duration) -> Option<Self> {
+    pub(super) fn open(store: &Store, is_new: bool, wait: Duration) -> Option<Self> {
         let queue = match store.setting(QUEUE_KEY) {
             Ok(Some(bytes)) => codec::decode(VERSION, &bytes).map_err(unreadable),
             Ok(None) if is_new => {
@@ -95,15 +95,21 @@ impl Held {
             Ok(None) => return None,
             Err(error) => Err(unreadable(error)),
         };
-        Some(Self {
+        let has_records = watch::Sender::new(queue != Ok(Queue::default()));
+        Some(Self { queue: Mutex::new(queue), wait_until: Instant::now() + wait, ..Self::empty(has_records) })
+    }
+
+    /// Returns a queue for a store without held records. Deliveries do not wait for the rules.
+    pub(super) fn empty(has_records: watch::Sender<bool>) -> Self {
+        Self {
             informed: CancellationToken::new(),
             released: CancellationToken::new(),
-            has_records: watch::Sender::new(queue != Ok(Queue::default())),
-            queue: Mutex::new(queue),
+            has_records,
+            queue: Mutex::new(Ok(Queue::default())),
             holding: RwLock::default(),
             witnessed: OnceCell::new(),
-            wait_until: Instant::now() + wait,
-        })
+            wait_until: Instant::now(),
+        }
     }
 
     /// Tells whether an earlier run has left held records. Blocks.
@@ -167,18 +173,23 @@ impl Held {
 
 impl Intake {
     /// Makes the intake hold records until [`Intake::release`].
-    pub fn with_held(self, held: Option<Arc<Held>>) -> Self {
-        Self { held, ..self }
+    pub fn with_holds(self, holds: Holds) -> Self {
+        Self { holds: Some(Arc::new(holds)), ..self }
+    }
+
+    /// See [`Holds::must_hide`].
+    pub fn must_hide(&self) -> bool {
+        self.holds.as_ref().is_some_and(|holds| holds.must_hide)
     }
 
     /// Returns the held records until they are released.
     pub fn held(&self) -> Option<&Arc<Held>> {
-        self.held.as_ref().filter(|held| !held.released.is_cancelled())
+        self.holds.as_ref()?.current()
     }
 
     /// Waits briefly for the rules. Returns `None` if the node knows them.
     pub(super) async fn must_hold(&self) -> Option<Holding<'_>> {
-        let held = self.held.as_deref().filter(|held| !held.informed.is_cancelled())?;
+        let held = self.held().filter(|held| !held.informed.is_cancelled())?;
         _ = timeout_at(held.wait_until, held.informed.cancelled()).await;
         let holding = Holding { held, _lock: held.holding.read().await };
         (!held.informed.is_cancelled()).then_some(holding)
@@ -259,6 +270,9 @@ impl Intake {
         let store = self.store.clone();
         // If this fails, the next start only waits for the rules again.
         _ = spawn_blocking(move || store.put_setting(QUEUE_KEY, &[])).await?;
+        if let Some(holds) = self.holds.clone() {
+            spawn_blocking(move || holds.end_joining()).await?.map_err(failed)?;
+        }
         held.has_records.send_replace(false);
         held.released.cancel();
         self.forwarding.iter().for_each(|forwarding| forwarding.on_stored());
@@ -369,7 +383,7 @@ fn failed(error: impl std::fmt::Display) -> Failure {
     Failure::new(format!("cannot release the held records: {error}"))
 }
 
-/// The setting with the [`Queue`]. It exists from the first start of a new node until the release.
+/// The setting with the [`Queue`]. It exists from the first start of a new node, or the first held record, until the release.
 const QUEUE_KEY: &str = "held";
 /// Approximate size of the key of a chunk in the database.
 const KEY_BYTES: u64 = 32;

@@ -1,5 +1,6 @@
 //! Marks answers while a new node holds back records until it knows the rules of its mesh.
 
+use logmesh_api::problems::HOLDS_BACK;
 use logmesh_protocol::query::{Completeness, Doubt};
 
 use super::Coordinator;
@@ -13,7 +14,8 @@ impl Coordinator {
         let told = seen.facts.iter().filter(|(_, facts)| facts.contains_key(HOLDS_RECORDS)).map(|(node, _)| *node);
         let live = told.filter(|node| seen.view.peers.get(node).is_some_and(|peer| peer.live));
         for node in live.chain(self.holds_records.borrow().then_some(self.node)) {
-            completeness.note_doubt(Doubt::Member, format!("the new node {} {WHY}", seen.called(node)));
+            completeness
+                .note_doubt(Doubt::Member, format!("the new node {} {HOLDS_BACK}; {ADVICE}", seen.called(node)));
         }
         completeness
     }
@@ -21,5 +23,5 @@ impl Coordinator {
 
 /// The gossip fact of a node that has held records.
 pub const HOLDS_RECORDS: &str = "holds_records";
-const WHY: &str = "holds back records until they have passed the rules of its mesh; if this lasts, start its seeds, or remove \
-    those that do not exist from node.seeds. A forwarder must reach a member instead";
+const ADVICE: &str = "if this lasts, start its seeds, or remove those that do not exist from node.seeds. After `logmesh join`, restart \
+    it. A forwarder must reach a member instead";

@@ -168,6 +168,9 @@ settings! {
     "node.weight": own.weight as count in 0..=100, --"weight N";
     /// Name or id of a lost node that this new node replaces. Less data moves than after `logmesh forget`.
     "node.replace": replace as text, --"replace NODE";
+    /// Let a node that has stored logs alone join a mesh with other rules, without the check of `logmesh join`. All members
+    /// then serve these logs as they are.
+    "node.with_unredacted_logs": own.with_unredacted_logs as switch;
     /// How long after an upgrade of all members the level of the mesh rises. That turns the new features on, and ends the
     /// way back. The shortest time among the members counts.
     "node.rise_after": own.rise_after as duration in "1s"..="365d";

@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use logmesh_api::changes::{EXAMINE_HEADER, Effect};
+use logmesh_api::problems::HOLDS_BACK;
 use logmesh_api::rules::{ListedRule, PATH};
 use logmesh_intake::rules::Rule;
 use logmesh_settings::config::show_duration;
@@ -14,7 +15,11 @@ use super::super::output::{printable, warn};
 use super::super::rules::parameters;
 
 /// Prints which stored records the rules match, and what to do about them. Returns whether there may be any.
-pub(super) fn report(host: &Host, rules: &[ListedRule]) -> bool {
+pub(super) fn report(host: &Host, rules: Option<&[ListedRule]>) -> bool {
+    let Some(rules) = rules else {
+        warn("the other host has not sent the rules of its mesh. They will not apply to the logs stored here");
+        return true;
+    };
     let (mut findings, mut deletions, began) = (Vec::new(), Vec::new(), Instant::now());
     for rule in rules {
         let effect =
@@ -30,7 +35,6 @@ pub(super) fn report(host: &Host, rules: &[ListedRule]) -> bool {
         findings.extend(lines.iter().map(|line| format!("  {line}\n")));
     }
     if findings.is_empty() {
-        say("The rules of the mesh match none of the records that this node has stored.\n");
         return false;
     }
     warn(
@@ -65,7 +69,9 @@ fn findings_of(effect: &Effect) -> Vec<String> {
     let mut impact = effect.impact.clone().unwrap_or_default();
     impact.tenants.retain(|tenant| tenant.affected > 0 || tenant.sampled.is_some());
     let lines = if impact.tenants.is_empty() { Vec::new() } else { show_impact(&impact) };
-    lines.into_iter().chain(effect.warnings.iter().map(|warning| printable(warning))).collect()
+    // Held records will pass the rules.
+    let warnings = effect.warnings.iter().filter(|warning| !warning.contains(HOLDS_BACK));
+    lines.into_iter().chain(warnings.map(|warning| printable(warning))).collect()
 }
 
 /// Returns commands for each affected tenant, if queries can select the lines.
