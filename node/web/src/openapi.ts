@@ -104,6 +104,8 @@ export interface Answers {
     late_forwarders?: Record<string, unknown>[]; missing?: Record<string, unknown>[]; status: string;
     warnings?: string[] };
   "GET restore/archive": ArchiveOffer;
+  "DELETE restore/pending": Pending2;
+  "POST restore/pending": Pending2;
   "GET retention": Retention;
   "POST retention/apply": Retention;
   "DELETE retention/assignments": Retention;
@@ -167,6 +169,7 @@ export type Contact = { certificate: string | null; url: string | null };
 export type CutRecords = { last_seconds_ago: number; limits: string[]; protocol: string; records: number };
 export type Dashboard = { description?: string; name: string; panels: Panel[]; refresh?: string; shared?: boolean;
     since?: string; variables?: Variable[] };
+export type DeletedTime = { end: number; is_cancelled: boolean; start: number };
 export type DeletionPreview = { complete: boolean; count: number | null; examples: unknown[] };
 export type Deletions = { ids: string[]; is_unsettled: boolean };
 export type Delivery = { alerting_rules: number; receivers: ReceiverState[]; recording_rules: number;
@@ -216,6 +219,7 @@ export type ForwarderAnswer = { causes?: Record<string, string>; credential: str
     expired: number; inherited?: CollectionPositions | null; later: number[]; reason: string | null;
     receipt: number | null; refused: number; retry_after_seconds: number; run: string; settled: number;
     terms: Terms | null };
+export type ForwarderClasses = { default_seconds: number; policies: Record<string, string> };
 export type Forwarders = { notes: string[]; problems: string[]; states: Record<string, number> };
 export type Forwarding = { host: string; is_outdated: boolean; lost_batches: number; member: string | null;
     problems: string[]; refused_batches: number; refused_records: number; sent_bytes: number;
@@ -230,7 +234,8 @@ export type Host = { bytes_per_second: number | null; contact_seconds_ago: numbe
     lag_seconds: number | null; lines_per_second: number | null; name: string; notes: string[];
     problems: Record<string, string>; role: string; state: string; unsent_bytes: number | null; version: string };
 export type Hour = { deletions: Deletions; hour: number; portions: Portion[] };
-export type Hours = { complete: boolean; hours: Hour[]; next: number | null; warnings: string[] };
+export type Hours = { complete: boolean; deletions: Record<string, DeletedTime>; hours: Hour[]; next: number | null;
+    warnings: string[] };
 export type Identity = { authenticated: boolean; expires: string | null; id: string | null; name: string;
     rights: string[]; selector: string | null; tenants: string[] | null; trace_url?: string | null };
 export type IfEmpty = "wait" | "pass";
@@ -285,6 +290,7 @@ export type PastChange = { address: string; after: string | null; before: string
     subject: string; time: string; undoes: string | null; undone: boolean; user: string };
 export type Pending = { after_seconds: number; archive: string | null; budget: string | null; deleted_bytes: number;
     keep: string };
+export type Pending2 = { sources: string[] };
 export type Percentiles = { lines: number; max: number | null; p50: number | null; p95: number | null;
     p99: number | null };
 export type Period = { active_at: string; finding: string | null; fired_at: string; labels: Record<string, string>;
@@ -361,9 +367,9 @@ export type Store = { batches: number; fsyncs: number; raw_bytes: number; sealed
 export type Task = "class" | "number" | "ranking";
 export type TenantImpact = { affected: number; examples: string[]; records: number; sampled: number | null;
     tenant: string };
-export type Terms = { copies: number; digest: string; host: string; id: string; is_short_lived: boolean;
-    members: Contact[]; report_every_millis: number; retention_seconds: number; rules: Record<string, unknown>;
-    tenants: string[] };
+export type Terms = { classes: ForwarderClasses | null; copies: number; digest: string; host: string; id: string;
+    is_short_lived: boolean; members: Contact[]; report_every_millis: number; retention_seconds: number;
+    rules: Record<string, unknown>; tenants: string[] };
 export type Tolerance = { relative: number } | { absolute: number };
 export type Translation = { highlights: string[]; is_logql: boolean; notes: string[]; query: string };
 export type Trial = { answer: string | null; delivered: boolean; kind: string; name: string; result: string;
