@@ -198,9 +198,10 @@ const FOREIGN: &[&str] = &[
     "/flush",
     // Files in the data directory, a label, and a setting of Fluent Bit.
     "node.id",
-    "node.copied",
     "node.key",
-    "node.stopped",
+    "node.address",
+    "node.copied",
+    "node.joining",
     "logmesh_moved",
     "logmesh_overflow",
     "shared_key",

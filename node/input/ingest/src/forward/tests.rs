@@ -28,10 +28,13 @@ impl Connection {
         rows(&decode(arrival, messages, &mut self.pieces, self.bounds).unwrap())
     }
 
-    /// Checks the stored lines, each with the names of its metadata, and the ids that are acknowledged.
+    /// Checks the stored lines, each with the names of its metadata but for the chunk's id, and the ids that are acknowledged.
     #[track_caller]
     fn check(&mut self, messages: &[Message], lines: &[&str], acknowledged: &str) {
-        let show = |(_, _, metadata, line): Row| metadata.iter().fold(line, |all, (name, _)| format!("{all} {name}"));
+        let show = |(_, _, metadata, line): Row| {
+            let names = metadata.iter().map(|(name, _)| name).filter(|name| *name != CHUNK_ID);
+            names.fold(line, |all, name| format!("{all} {name}"))
+        };
         assert_eq!(self.rows(messages).into_iter().map(show).collect::<Vec<_>>(), lines);
         let wanted: Vec<u8> = acknowledged.bytes().flat_map(|id| [ACK_PREFIX, &[0xa1, id]].concat()).collect();
         assert_eq!(self.pieces.take_acknowledgements(), wanted);
