@@ -6,13 +6,13 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use logmesh_base::record::{RecordRef, put_metadata};
+use logmesh_base::record::{CHUNK_ID, RecordRef, put_metadata};
 use logmesh_base::segment::Window;
 use logmesh_base::time::Timestamp;
 
 use crate::adapted::Adapted;
 use crate::metadata::ORIGINAL_TIMESTAMP;
-use crate::order::GivenTime;
+use crate::order::{GivenTime, Order};
 use crate::timestamps::Doubt;
 
 /// The result of decoding a body.
@@ -74,6 +74,24 @@ impl Accepted {
         }
         metadata.extend_from_slice(record.metadata);
         Some((arrival, metadata))
+    }
+
+    /// Returns the time that an adapted event with the id of its chunk has got before, unless that is before `oldest`.
+    /// Otherwise returns `arrival`.
+    pub fn first_arrival(
+        &mut self,
+        order: &Order,
+        record: &RecordRef<'_>,
+        arrival: Timestamp,
+        oldest: Timestamp,
+    ) -> Timestamp {
+        if record.metadata().iter().all(|(name, _)| *name != CHUNK_ID) {
+            return arrival;
+        }
+        let key = (record.timestamp.as_nanos(), record.metadata, record.line);
+        let time = order.first_time(&key, arrival.as_nanos(), oldest.as_nanos());
+        self.given.push(time);
+        Timestamp::from_nanos(time.nanos)
     }
 }
 

@@ -270,8 +270,8 @@ impl Intake {
         // Collection has no sender that could try again, so it stores whatever may be timely.
         let is_collected = !admitted.positions.is_empty();
         let forwarding = self.forwarding.as_ref().filter(|_| !is_collected);
-        let classifier =
-            self.classifier(&tenant.name).within(forwarding.and_then(|it| it.mesh_classifier(&tenant.name)));
+        let in_mesh = forwarding.and_then(|it| it.mesh_classifier(&tenant.name));
+        let classifier = self.classifier(&tenant.name).within(in_mesh).with_order(self.order(&tenant.name));
         let doubt = if is_collected { self.doubted_time().await } else { Duration::ZERO };
         let (mut limits, now) = (Self::limits(&tenant, &classifier), Clock::timestamp());
         limits.past_max = limits.past_max.saturating_add(doubt);

@@ -35,8 +35,10 @@ fn a_record_that_is_too_old_for_its_class_is_refused_or_stored() {
     assert_eq!(post(client, BULK, item(items[2])).json()["errors"], true);
 
     // Forward has no answer for a single record.
-    send(address, &packed(&event(old.as_second(), "old"), "1"), "1");
-    assert_eq!(count(client, r#"{job="fluent"} | original_timestamp!="""#), 1);
+    for id in ["1", "2", "1"] {
+        send(address, &packed(&event(old.as_second(), "old"), id), id);
+    }
+    assert_eq!(count(client, r#"{job="fluent"} | original_timestamp!="""#), 2);
 }
 
 #[test]

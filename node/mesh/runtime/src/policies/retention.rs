@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use logmesh_collect::known_value;
-use logmesh_ingest::Accepted;
 use logmesh_ingest::moved::{MOVED_LABELS, as_sent};
+use logmesh_ingest::{Accepted, Order};
 use logmesh_logql::{StreamMatcher, parse_selector};
 use logmesh_protocol::policy::PolicyTable;
 use logmesh_protocol::record::{Chunk, ChunkWriter, Labels};
@@ -59,6 +59,8 @@ pub struct Classifier {
     default: Duration,
     /// The classes of a forwarder's mesh. They decide which records are too old, and the others only where records are stored.
     mesh: Option<Box<Classifier>>,
+    /// Remembers the times of the records with an id that were too old for their class.
+    order: Order,
 }
 
 impl Retention {
@@ -89,7 +91,7 @@ impl Retention {
 
     /// Returns the classifier for a tenant. `default` is the value of `mesh.retention`.
     pub fn classifier(self: Arc<Self>, tenant: &str, default: Duration) -> Classifier {
-        Classifier { retention: self, tenant: tenant.to_owned(), default, mesh: None }
+        Classifier { retention: self, tenant: tenant.to_owned(), default, mesh: None, order: Order::default() }
     }
 
     /// Returns the classes and assignments as they would be with another class in the assignment `key`.
@@ -183,6 +185,11 @@ impl Classifier {
         Self { mesh: mesh.map(Box::new), ..self }
     }
 
+    /// Lets a record that is too old get the same time whenever it is sent with its id.
+    pub fn with_order(self, order: Order) -> Self {
+        Self { order, ..self }
+    }
+
     /// Returns the classes that records of the tenant can get.
     pub fn classes(&self) -> Vec<Class> {
         let is_whole = self.assignments().iter().any(|assignment| assignment.selector.is_none());
@@ -266,7 +273,7 @@ impl Classifier {
             let (timestamp, metadata) = match record.timestamp < *oldest {
                 false => (record.timestamp, Cow::from(record.metadata)),
                 true if let Some((arrival, marked)) = accepted.on_too_old(&record, number, too_old, now) => {
-                    (arrival, marked.into())
+                    (accepted.first_arrival(&self.order, &record, arrival, *oldest), marked.into())
                 }
                 true => continue,
             };
