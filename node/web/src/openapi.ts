@@ -104,8 +104,8 @@ export interface Answers {
     late_forwarders?: Record<string, unknown>[]; missing?: Record<string, unknown>[]; status: string;
     warnings?: string[] };
   "GET restore/archive": ArchiveOffer;
-  "DELETE restore/pending": Pending2;
-  "POST restore/pending": Pending2;
+  "DELETE restore/pending": PendingRestores;
+  "POST restore/pending": PendingRestores;
   "GET retention": Retention;
   "POST retention/apply": Retention;
   "DELETE retention/assignments": Retention;
@@ -290,7 +290,7 @@ export type PastChange = { address: string; after: string | null; before: string
     subject: string; time: string; undoes: string | null; undone: boolean; user: string };
 export type Pending = { after_seconds: number; archive: string | null; budget: string | null; deleted_bytes: number;
     keep: string };
-export type Pending2 = { sources: string[] };
+export type PendingRestores = { sources: string[] };
 export type Percentiles = { lines: number; max: number | null; p50: number | null; p95: number | null;
     p99: number | null };
 export type Period = { active_at: string; finding: string | null; fired_at: string; labels: Record<string, string>;

@@ -133,6 +133,7 @@ pub struct ArchiveOffer {
 /// The restores that have not ended. This body is JSON.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
+#[schemars(rename = "PendingRestores")]
 pub struct Pending {
     /// The names of their backups or archives.
     pub sources: BTreeSet<String>,
