@@ -72,6 +72,8 @@ boot a 10.0.0.1
 boot b 10.0.0.2
 
 step "Install, and find a line of the journal within a minute"
+# Before the service starts: useradd replaces /etc/shadow, which ends its InaccessiblePaths until the next restart.
+on a 'useradd anna; useradd --groups adm ben'
 on a 'logger journal-of-a; umask 077; echo file-of-root >/var/log/private.log'
 SECONDS=0
 on a 'apt-get install --yes --quiet ./logmesh.deb'
@@ -81,8 +83,8 @@ echo "From apt-get to the first line: $SECONDS s"
 eventually finds a file-of-root
 
 step "Ordinary users can push, and only those who may read the journal can read"
-on a 'useradd anna; useradd --groups adm ben; echo from-anna | runuser -u anna logmesh push'
-prints 'the Unix user anna' on a '! runuser -u anna logmesh query journal-of-a 2>&1'
+on a 'echo from-anna | runuser -u anna logmesh push'
+prints 'The Unix user anna lacks it' on a '! runuser -u anna logmesh query journal-of-a 2>&1'
 for line in journal-of-a file-of-root from-anna; do prints $line on a "runuser -u ben logmesh query $line"; done
 for user in anna ben; do fails on a "runuser -u $user -- logmesh token create --right read"; done
 
