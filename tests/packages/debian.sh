@@ -167,7 +167,7 @@ on b 'systemctl is-enabled logmesh'
 
 step "Purging keeps only the logs"
 on b 'apt-get purge --yes -qq logmesh' | tee "$work/purge"
-[[ $(on b 'find /etc /usr /var -name "*logmesh*"') == /var/lib/logmesh ]]
+[[ $(on b 'find /etc /usr /var -name "*logmesh*" -prune') == /var/lib/logmesh ]]
 on b 'test -d /var/lib/logmesh/store'
 on b "$(grep 'sudo rm' "$work/purge" | sed 's/sudo //g; s/\r//')"
 fails on b 'grep logmesh /etc/passwd /etc/group'
