@@ -83,9 +83,10 @@ impl Collected {
             for record in records {
                 let (metadata, mut own_time) = (record.marked_metadata(&limits), record.time);
                 let time = if record.time > latest { &mut present } else { &mut own_time };
-                let pieces = Vec::from_iter(pieces(&record.line, limits.line_bytes_max));
-                for (at, piece) in pieces.iter().enumerate() {
-                    let marked = (pieces.len() > 1).then(|| CutAt::mark_piece(&metadata, at, pieces.len()));
+                let pieces = || pieces(&record.line, limits.line_bytes_max);
+                let count = pieces().count();
+                for (at, piece) in pieces().enumerate() {
+                    let marked = (count > 1).then(|| CutAt::mark_piece(&metadata, at, count));
                     encoded.push(stream, *time, marked.as_ref().unwrap_or(&metadata), piece)?;
                     *time = time.saturating_add(Duration::from_nanos(1));
                 }
