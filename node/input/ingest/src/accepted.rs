@@ -85,11 +85,9 @@ impl Accepted {
         arrival: Timestamp,
         oldest: Timestamp,
     ) -> Timestamp {
-        if record.metadata().iter().all(|(name, _)| *name != CHUNK_ID) {
-            return arrival;
-        }
-        let key = (record.timestamp.as_nanos(), record.metadata, record.line);
-        let time = order.first_time(&key, arrival.as_nanos(), oldest.as_nanos());
+        let Some((_, id)) = record.metadata().into_iter().find(|(name, _)| *name == CHUNK_ID) else { return arrival };
+        let (identity, content) = ((id, record.timestamp.as_nanos()), (record.metadata, record.line));
+        let time = order.first_time(&identity, content, arrival.as_nanos(), oldest.as_nanos());
         self.given.push(time);
         Timestamp::from_nanos(time.nanos)
     }

@@ -218,7 +218,8 @@ impl<'a> Entries<'a> {
         let Some(id) = &entry.id else { return entry.nanos.map_or(arrival, refined) };
         let oldest = now.saturating_sub(limits.past_max).as_nanos();
         let mut first = |nanos| {
-            let time = order.first_time(&(id, &entry.labels, entry.nanos, &entry.line), nanos, oldest);
+            let identity = (id, entry.nanos, entry.line.len());
+            let time = order.first_time(&identity, (&entry.labels, &entry.line), nanos, oldest);
             self.given.push(time);
             time.nanos
         };

@@ -22,7 +22,7 @@ pub struct Order {
 /// The time that a record with an id has got from this node. Nodes store it, so that it outlasts a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GivenTime {
-    /// A hash of the record and its tenant, which all starts and releases compute alike.
+    /// A hash of the tenant and the identity, which all starts and releases compute alike.
     key: u64,
     pub(crate) nanos: i64,
 }
@@ -86,12 +86,23 @@ impl Order {
         nanos.saturating_add(earlier.into())
     }
 
-    /// Returns the time that an earlier record with this key has got, unless it is before `oldest`. Otherwise returns `nanos`.
-    pub(crate) fn first_time(&self, key: &impl Serialize, nanos: i64, oldest: i64) -> GivenTime {
-        let key = stable_hash(&(self.tenant, key));
+    /// Returns the time that an equal record has got earlier, unless it is before `oldest`. Otherwise returns `nanos`.
+    ///
+    /// The result is stored, so it must not confirm a guess of what a rule removes from the `content`. After a start, the
+    /// `identity` alone therefore recognises the first repeat.
+    pub(crate) fn first_time(
+        &self,
+        identity: &impl Serialize,
+        content: impl Hash,
+        nanos: i64,
+        oldest: i64,
+    ) -> GivenTime {
+        let key = stable_hash(&(self.tenant, identity));
+        let whole = self.hasher.hash_one((key, content));
         let mut given = self.given.lock().unwrap_or_else(PoisonError::into_inner);
-        let first = given.take(key).map(|(first, _)| first).filter(|first| *first >= oldest).unwrap_or(nanos);
-        given.put(key, (first, 0));
+        let known = given.take(whole).or_else(|| given.recent.remove(&key)).or_else(|| given.older.remove(&key));
+        let first = known.map(|(first, _)| first).filter(|first| *first >= oldest).unwrap_or(nanos);
+        given.put(whole, (first, 0));
         GivenTime { key, nanos: first }
     }
 }
@@ -192,6 +203,16 @@ mod tests {
         ] {
             assert_eq!(order.for_tenant(tenant).refine(stream, nanos), expected);
         }
+    }
+
+    #[test]
+    fn a_stored_time_has_no_trace_of_the_content_and_serves_one_repeat() {
+        let order = Order::default();
+        let [one, other] = [("pw=a", 1), ("pw=b", 2)].map(|(line, now)| order.first_time(&"id", line, now, 0));
+        assert_eq!((one.key, one.nanos, other.nanos), (other.key, 1, 2));
+        let order = Order::after([other]);
+        let times = [("pw=b", 3), ("pw=c", 4), ("pw=b", 5)].map(|(line, now)| order.first_time(&"id", line, now, 0));
+        assert_eq!(times.map(|time| time.nanos), [2, 4, 2]);
     }
 
     #[test]

@@ -37,6 +37,7 @@ use tracing::warn;
 use self::enforce::{Rules, charge_waste, enforce};
 pub use self::error::IntakeError;
 use self::given::GivenTimes;
+pub use self::given::forget_given_times;
 pub use self::held::Held;
 pub use self::holds::Holds;
 pub use self::known::Known;

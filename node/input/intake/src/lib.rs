@@ -6,4 +6,6 @@ mod intake;
 pub mod listen;
 pub mod rules;
 
-pub use intake::{Admitted, Delivery, Held, Holds, Intake, IntakeError, Known, Stored, run_blocking, run_decoder};
+pub use intake::{
+    Admitted, Delivery, Held, Holds, Intake, IntakeError, Known, Stored, forget_given_times, run_blocking, run_decoder,
+};

@@ -290,6 +290,13 @@ impl Store {
         batches(&self.scan_view(), segments, range)
     }
 
+    /// Removes all settings with a prefix durably. None of them may have a second copy.
+    pub fn remove_settings(&self, prefix: &str) -> Result<(), WriteError> {
+        let (db, mut batch) = (self.db(), WriteBatch::default());
+        self.settings(prefix)?.keys().for_each(|key| put_setting(db, &mut batch, key, &[]));
+        if batch.is_empty() { Ok(()) } else { db.write(batch) }
+    }
+
     /// Stores a small value durably, such as the node's saved state. An empty value removes the key.
     pub fn put_setting(&self, key: &str, value: &[u8]) -> Result<(), WriteError> {
         let db = self.db();

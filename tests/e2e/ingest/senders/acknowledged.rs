@@ -7,6 +7,7 @@ use std::net::{SocketAddr, UdpSocket};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use jiff::{SignedDuration, Timestamp};
+use logmesh_store::damage::search;
 use serde_json::{Value, json};
 
 use super::refusals::{connect, start, with_full_disk};
@@ -98,6 +99,19 @@ fn a_document_or_an_event_that_is_sent_again_with_its_id_counts_once() {
     assert_eq!(counts("equal"), [6, 3, 6]);
     ["3", "2"].into_iter().for_each(send_undated);
     assert_eq!(counts("other"), [3, 0, 9]);
+}
+
+#[test]
+fn an_erasure_leaves_no_hash_of_an_id() {
+    let _turn = Weight::Light.turn();
+    let (_directory, node, _) = start(&["forward+tcp"], |plan| plan);
+    let document = format!("{}\n{}\n", json!({"index": {"_id": "ann@example.org"}}), json!({"message": "left"}));
+    post(&node.client(), BULK, document);
+    assert!(!search(&node.plan.data, "given/0").is_empty());
+    node.client().run("delete --text ann@example.org --now --yes");
+    let is_erased = || node.client().run("delete --status").contains("  erased  ").then_some(());
+    eventually(LONG_TIMEOUT, "the text is erased", is_erased);
+    assert_eq!(search(&node.plan.data, "given/0").len(), 0);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use logmesh_ingest::{GivenTime, Order};
 use logmesh_protocol::codec;
-use logmesh_store::{Commit, Store};
+use logmesh_store::{Commit, Store, WriteError};
 use tracing::warn;
 
 /// A ring of [`Order::GIVEN_MIN`] settings. Each has a time and its number.
@@ -38,6 +38,11 @@ impl GivenTimes {
         // The write of the records reports a full or failed disk.
         store.commit_with(Commit::Append(Vec::new()), settings.collect(), Box::new(|_| ()));
     }
+}
+
+/// Removes the stored times, because their hashes can confirm a guess of an erased id. Blocks.
+pub fn forget_given_times(store: &Store) -> Result<(), WriteError> {
+    store.remove_settings(PREFIX)
 }
 
 const PREFIX: &str = "given/";

@@ -1,5 +1,6 @@
 //! Performs the state machine's orders to erase records. The functions block, and only one runs at a time.
 
+use logmesh_intake::forget_given_times;
 use logmesh_protocol::deletion::{DeletionId, ErasureRows};
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::replica::Input;
@@ -74,6 +75,7 @@ impl Erasing<'_> {
         if !self.store.has_purged(erasures)? {
             clean_cross_checks(self.store, self.masks, Clock::timestamp())?;
             clean_settings(self.store, self.mesh, self.masks)?;
+            forget_given_times(self.store)?;
         }
         self.store.purge(erasures)
     }
