@@ -11,6 +11,8 @@ pub enum Feature {
     MovedLabels,
     /// The deletion of a text covers it in any case, and in the bytes that a node has stored in Base64.
     TextsInAnyForm,
+    /// The filters for words take `wildcard("a*b")`.
+    Wildcards,
 }
 
 impl Feature {
@@ -19,6 +21,7 @@ impl Feature {
             Self::TypedOptions => "this option of queries",
             Self::MovedLabels => "the complete search for labels that a limit has turned into metadata",
             Self::TextsInAnyForm => "deleting a text in another case or in Base64",
+            Self::Wildcards => "the search of metadata and escaped text for a word with a star in its middle",
         }
     }
 }

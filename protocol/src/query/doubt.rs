@@ -38,8 +38,6 @@ pub enum Doubt {
     Uncollected,
     /// A restore of records of the range is running, or was interrupted.
     Restoring,
-    /// The query stands for a word with a star in its middle, which misses metadata and escaped text.
-    Wildcard,
 }
 
 /// A statement that rests on an answer.
@@ -63,7 +61,7 @@ impl Doubt {
             Self::Member | Self::Archive | Self::Duplicates | Self::Unsearched | Self::Restoring => {
                 [true, true, true, true]
             }
-            Self::LateForwarder | Self::Wildcard => [false, true, true, true],
+            Self::LateForwarder => [false, true, true, true],
             // Each range that ends now has this doubt. Only an export can wait for its end.
             Self::RecentForwarder => [false, false, true, false],
             Self::OwnHost => [false, false, true, true],
@@ -97,7 +95,6 @@ impl Doubt {
             Self::DoubleWeight => "double_weight",
             Self::Uncollected => "uncollected",
             Self::Restoring => "restoring",
-            Self::Wildcard => "wildcard",
         }
     }
 }

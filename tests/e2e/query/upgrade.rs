@@ -31,6 +31,12 @@ fn both_releases_coordinate_each_kind_of_scan_and_moved_labels_get_a_warning() {
         let patterns = client.get_with("/loki/api/v1/patterns", &[("query", "{app=`web`}")]).unwrap().json();
         assert_eq!(patterns["data"][0]["level"], "warn", "{patterns}");
     }
+    let translated = mesh.client(0).json("/logmesh/v1/words?words=w*n");
+    assert!(translated["notes"].to_string().contains("until the level of the mesh rises"), "{translated}");
+    assert_eq!(count(&mesh.client(1), translated["query"].as_str().unwrap()), 41);
+    let query = [("query", "{app=`web`} |* wildcard(`w*n`)")];
+    let refusal = mesh.client(0).get_with("/loki/api/v1/query_range", &query).unwrap();
+    assert!(refusal.status == 400 && refusal.text().contains("until the level"), "{}", refusal.text());
     push(&mesh.client(0), time);
     for (selector, is_complete) in [("{team=`a`}", false), ("{l0=`v`}", true), ("{app=`web`, team=``}", true)] {
         let reply = mesh.client(0).get_with("/loki/api/v1/query_range", &[("query", selector)]).unwrap();

@@ -5,6 +5,8 @@ use logmesh_logql::{
     LogExpr, MatchOp, Matcher, MetricExpr, Phrase, RangeAggregation, Stage,
 };
 
+use crate::words::wildcard_regex;
+
 /// Returns the log queries in a query.
 pub fn logs_of(expr: &mut Expr) -> Vec<&mut LogExpr> {
     match expr {
@@ -82,7 +84,7 @@ fn either(labels: Option<&LabelFilter>, filters: &[LineFilter]) -> Option<[Stage
     Some([Stage::LabelFormat(vec![copy]), Stage::LabelFilter(any), drop_labels(&[LINE])])
 }
 
-fn text_of((LinePattern::Text(text) | LinePattern::Ip(text)): &LinePattern) -> &str {
+fn text_of((LinePattern::Text(text) | LinePattern::Ip(text) | LinePattern::Wildcard(text)): &LinePattern) -> &str {
     text
 }
 
@@ -92,7 +94,10 @@ fn without_words(filter: &LineFilter) -> LineFilter {
         LineOp::NotWords => LineOp::NotMatch,
         _ => return filter.clone(),
     };
-    let regex = |pattern| phrase_regex(text_of(pattern));
+    let regex = |pattern: &LinePattern| match pattern {
+        LinePattern::Wildcard(word) => wildcard_regex(word),
+        LinePattern::Text(text) | LinePattern::Ip(text) => phrase_regex(text),
+    };
     line_filter(op, format!("(?i){}", Vec::from_iter(filter.alternatives.iter().map(regex)).join("|")))
 }
 

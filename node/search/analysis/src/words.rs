@@ -8,7 +8,7 @@ mod read;
 mod spellings;
 mod translate;
 
-use logmesh_logql::{CompareOp, LineFilter, LineOp, LinePattern, LogExpr, Phrase, Quantity, Stage, label_of};
+use logmesh_logql::{CompareOp, LogExpr, Phrase, Quantity, label_of};
 use thiserror::Error;
 
 pub use kind::{is_bare_matcher, is_calculation, is_meant_as_logql};
@@ -23,6 +23,8 @@ pub struct Words {
     pub notes: Vec<&'static str>,
     /// Whether the text has syntax that is also common in lines.
     is_doubtful: bool,
+    /// Whether wildcards become regular expressions.
+    avoids_wildcards: bool,
 }
 
 /// A term or a group, or several that are joined by `OR`.
@@ -61,7 +63,7 @@ pub struct Term {
 pub enum Test {
     /// The line or its metadata has this text, as the filter `|*` reads it.
     Text(String),
-    /// The line has a match of this regular expression.
+    /// The line or its metadata has a word that fits this one, which has stars within it.
     Wildcard(String),
     /// The label, metadata or parsed field that [`label_of`] gives for this key has this value.
     Field(String, Value),
@@ -180,7 +182,18 @@ impl Words {
     /// Returns the query for the lines of `within` that pass the search. `is_in_text` tells whether the value of a field is
     /// always in the line or its metadata, so that a line filter can look for it first.
     pub fn query(&self, within: &LogExpr, is_in_text: impl Fn(&str) -> bool) -> Result<LogExpr, WordsError> {
-        translate::query(&self.clauses, within, &is_in_text)
+        translate::query(self, within, &is_in_text)
+    }
+
+    /// Returns the search whose query release 0.3.0 can read. Each wildcard becomes a regular expression, which finds only
+    /// text without escapes, and not in metadata.
+    pub fn avoiding_wildcards(self) -> Self {
+        Self { avoids_wildcards: true, ..self }
+    }
+
+    /// Returns whether a word has a star in its middle.
+    pub fn has_wildcard(&mut self) -> bool {
+        self.terms_mut().iter().flat_map(|term| &term.tests).any(|test| matches!(test, Test::Wildcard(_)))
     }
 
     /// Returns the search that also asks for the values of some fields as text, which lets the index skip blocks.
@@ -325,19 +338,6 @@ impl Test {
     }
 }
 
-/// Returns whether a query has the filter for a word with a star in its middle. It finds fewer lines than other words do.
-pub fn has_wildcard(log: &LogExpr) -> bool {
-    let is_wildcard = |LineFilter { op, alternatives }: &LineFilter| {
-        matches!(op, LineOp::Match | LineOp::NotMatch)
-            && alternatives.iter().any(|pattern| matches!(pattern, LinePattern::Text(regex) if regex.contains(STAR)))
-    };
-    log.stages.iter().any(|stage| match stage {
-        Stage::LineFilter(filter) => is_wildcard(filter),
-        Stage::LabelsOrWords(_, filters) => filters.iter().any(is_wildcard),
-        _ => false,
-    })
-}
-
 /// Returns the label that a field has in the query for a search.
 pub fn field_label(key: &str) -> String {
     match Test::of_key(key, Value::Present) {
@@ -399,6 +399,14 @@ fn escape(text: &str) -> String {
     escaped
 }
 
+/// Returns the regular expression for a [`Test::Wildcard`] in a line without escapes, in the syntax of RE2.
+pub(crate) fn wildcard_regex(word: &str) -> String {
+    let edge =
+        |letter: Option<char>| if letter.is_some_and(|it| it.is_ascii_alphanumeric()) { r"(?:\b|_)" } else { "" };
+    let (start, end) = (edge(word.chars().next()), edge(word.chars().next_back()));
+    format!("{start}{}{end}", Vec::from_iter(word.trim_matches('*').split('*').map(escape)).join(Phrase::GAP))
+}
+
 /// Writes a text in quotes, as a search reads it.
 pub fn quote(text: &str) -> String {
     let escaped = text.replace('\\', r"\\").replace('"', r#"\""#);
@@ -419,9 +427,6 @@ const CASES: [fn(&str) -> String; 4] = [str::to_lowercase, str::to_uppercase, ca
 }];
 /// The names with which a label filter cannot begin.
 const RESERVED: [&str; 4] = ["json", "logfmt", "unpack", "decolorize"];
-
-/// The regular expression for a star within a word. Saved queries have it, and [`has_wildcard`] recognises them by it.
-const STAR: &str = r#"[^\s",]*"#;
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,7 @@
 //! The text of the filters `|*` and `!*`: whole words in any case, however a logger has escaped them.
 
 mod escapes;
+mod wildcard;
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use logmesh_template::regexes::{LineRegex, RegexError, line_regex};
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 
 pub(crate) use escapes::Escaped;
+pub(crate) use wildcard::Wildcard;
 
 /// Adjacent words to search for.
 #[derive(Clone, Copy, Debug)]
@@ -21,10 +23,15 @@ pub struct Phrase<'a> {
     is_open_before: bool,
     /// Whether the last word may continue.
     is_open_after: bool,
+    /// Whether the stars within the text stand for a [`Phrase::GAP`].
+    has_gaps: bool,
     reading: Reading,
 }
 
 impl<'a> Phrase<'a> {
+    /// The regular expression for a star within a wildcard.
+    pub const GAP: &'static str = r#"[^\s",]*"#;
+
     /// Reads the text of a filter. One star at each end lets the word continue there. All other stars are text.
     pub fn new(written: &'a str) -> Self {
         let rest = written.strip_prefix('*').unwrap_or(written);
@@ -33,6 +40,7 @@ impl<'a> Phrase<'a> {
             text,
             is_open_before: rest.len() < written.len(),
             is_open_after: text.len() < rest.len(),
+            has_gaps: false,
             reading: Reading::PRESENT,
         }
     }
@@ -68,6 +76,10 @@ impl<'a> Phrase<'a> {
             let _ = write!(regex, r"(?:^|[^{IN_WORD}]|\\[bfnrt]|\\u(?:{unit})|{bytes}|{colour})");
         }
         for letter in self.text.chars() {
+            if self.has_gaps && letter == '*' {
+                regex.push_str(Self::GAP);
+                continue;
+            }
             let is_octal = self.reading != Reading::First && matches!(letter, '\t' | '\n' | '\r');
             regex.extend(is_octal.then(|| format!("(?:#{:03o}|", u32::from(letter))));
             push_spellings(&mut regex, letter);

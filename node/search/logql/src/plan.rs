@@ -193,6 +193,16 @@ impl Part {
         Ok((Self { text: expr.to_string(), params: params.clone(), work, matchers, allowance: None, cuts: None }, root))
     }
 
+    /// Returns whether a filter has a [wildcard](crate::LinePattern::Wildcard).
+    pub fn has_wildcard(&self) -> bool {
+        match &self.work {
+            Work::Log(log) => log.stages.iter().any(Stage::has_wildcard),
+            Work::Metric { leaves, .. } => {
+                leaves.iter().flat_map(|leaf| &leaf.aggregation.log.stages).any(Stage::has_wildcard)
+            }
+        }
+    }
+
     /// Returns whether the part belongs to a metric query.
     pub fn is_metric(&self) -> bool {
         matches!(self.work, Work::Metric { .. })

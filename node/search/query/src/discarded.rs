@@ -1,11 +1,10 @@
-//! Notices that rules have sampled or dropped lines of a query, or that its words may miss some.
+//! Notices that rules have sampled or dropped lines of a query.
 //!
 //! The lines that a sample keeps have its rate, so a second count finds them. If a rule has kept none, only its conditions
 //! can show that it concerns the query. Without such rules, a query does no further work.
 
 use std::time::Duration;
 
-use logmesh_analysis::words::has_wildcard;
 use logmesh_logql::{self as logql, LabelFilter, LogExpr, MatchOp, Matcher, QueryParams, QueryResult, Stage};
 use logmesh_protocol::query::{Completeness, Doubt};
 use logmesh_protocol::record::SAMPLE_RATE;
@@ -55,17 +54,8 @@ impl QueryService {
         self
     }
 
-    /// Returns the doubts that rules and wildcards cast on some lines. The caller must hold no permit, because this can need one.
+    /// Returns the doubts that rules cast on some lines. The caller must hold no permit, because this can need one.
     pub(super) async fn discarded(&self, scope: &Scope, lines: Lines) -> Result<Completeness, QueryError> {
-        let may_miss = lines.logs.iter().any(has_wildcard);
-        let mut said = self.discarded_by_rules(scope, lines).await?;
-        if may_miss {
-            said.note_doubt(Doubt::Wildcard, WILDCARD);
-        }
-        Ok(said)
-    }
-
-    async fn discarded_by_rules(&self, scope: &Scope, lines: Lines) -> Result<Completeness, QueryError> {
         let (all, range) = (self.discards.of(&self.policies.table()), lines.range);
         let concerns = move |rule: &Discard, tenants: &[String]| {
             range.start < rule.period.end.saturating_add(AHEAD_MAX)
@@ -152,7 +142,5 @@ pub(super) fn is_sampled(said: &Completeness) -> bool {
 const SAMPLED: &str = "a rule has sampled lines of this query, so counts are too low; logmesh_sample_rate says for how many each kept line stands";
 const UNKNOWN: &str = "a rule may have sampled lines of this query; the search for them has exceeded a limit";
 const DROPPED: &str = "a rule drops lines that this query asks for, or did so in its range; see `logmesh rules list`";
-const WILDCARD: &str =
-    "the result may be wrong for lines with metadata or escapes, because a word has a star in its middle";
 /// Maximum time after the removal of a rule in which its sample is looked for. Clocks and forwarders can lag.
 const AHEAD_MAX: Duration = Duration::from_hours(24);

@@ -212,6 +212,9 @@ impl QueryService {
         work: Work,
         mut admitted: Option<Admitted>,
     ) -> Result<ScanResults, QueryError> {
+        if matches!(&work, Work::Part(part) | Work::Pass(part, ..) if part.has_wildcard()) {
+            self.coordinator.mesh.level().require(Feature::Wildcards).map_err(QueryError::invalid)?;
+        }
         let began = Instant::now();
         admitted = admitted.or_else(|| scope.pacing.only.as_ref().map(|only| only.admitted.beside()));
         if admitted.is_none() {

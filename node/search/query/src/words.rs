@@ -13,6 +13,7 @@ use logmesh_api::words::Translation;
 use logmesh_logql::{
     LineFilter, LineOp, LinePattern, LogExpr, MatchOp, Matcher, QueryParams, RegexAllowance, Stage, Stream, label_of,
 };
+use logmesh_protocol::level::{Feature, FeatureOff};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::reading::MESSAGES;
 use logmesh_protocol::record::DETECTED_LEVEL;
@@ -82,7 +83,8 @@ impl<'a> WordSearch<'a> {
     /// Returns the query for a text.
     pub async fn translate(mut self, text: &str) -> Result<Translation, QueryError> {
         self.check_fields()?;
-        let words = self.read(text).await?;
+        let mut words = self.read(text).await?;
+        self.notes.extend(self.wildcards_off().filter(|_| words.has_wildcard()).map(|off| off.to_string()));
         self.notes.extend(dialects::hint(text, &self.within));
         let query = self.query_with(&words, &self.fields)?;
         self.notes.extend(words.notes.iter().map(|note| (*note).to_owned()));
@@ -94,6 +96,10 @@ impl<'a> WordSearch<'a> {
         self.check_fields()?;
         self.saved = saved;
         Ok(self.query_with(&Words::read(text).map_err(QueryError::invalid)?, &self.fields)?.to_string())
+    }
+
+    fn wildcards_off(&self) -> Option<FeatureOff> {
+        self.service.coordinator.mesh.level().require(Feature::Wildcards).err()
     }
 
     fn check_fields(&self) -> Result<(), QueryError> {
@@ -118,6 +124,7 @@ impl<'a> WordSearch<'a> {
         // The value of a saved field can be a part of a word.
         let is_in_text = |name: &str| is_stored(name) && !self.is_saved(name);
         let words = words.with_texts_of(|name| is_stored(name) && self.is_saved(name));
+        let words = if self.wildcards_off().is_some() { words.avoiding_wildcards() } else { words };
         let mut query = with_parsers(words.query(&self.within, is_in_text).map_err(QueryError::invalid)?, fields);
         let mut allowance = RegexAllowance::new(SELECTORS_COST_MAX);
         for capture in &self.saved {

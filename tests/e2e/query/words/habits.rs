@@ -108,17 +108,17 @@ fn a_key_in_another_script_has_one_name_in_lines_and_in_metadata() {
 }
 
 #[test]
-fn a_star_within_a_word_leaves_a_gap_in_the_answer() {
+fn a_star_within_a_word_finds_metadata_and_escapes() {
     let _turn = Weight::Light.turn();
-    let mesh = Mesh::start(1, &[]);
-    let client = &mesh.client(0);
-    push_recent(client, "shop", &[json!(["q=c%6Fnnected"])]);
-    for (typed, has_gap) in [("conn*ed", true), ("-conn*ed", true), ("a:b OR conn*ed", true), ("conn* *ed", false)] {
-        let log = translate(client, typed);
-        for query in [format!("sum(count_over_time({log} [1h]))"), log] {
-            let doubt = &ask(client, "/loki/api/v1/query_range", &[("query", &query)])["doubts"][0];
-            assert_eq!(doubt["reason"] == "wildcard" && doubt["gap"] == true, has_gap, "{query}: {doubt}");
-        }
+    let entries = [json!(["q=c%6Fnnected"]), json!(["up", {"state": "Connected"}]), json!(["connection closed"])];
+    let filled = |settings| {
+        let mesh = Mesh::start(1, settings);
+        push_recent(&mesh.client(0), "shop", &entries);
+        mesh
+    };
+    for mesh in [filled(&[]), sealed(filled(&[SEAL_SOON]))] {
+        let found = |typed| count(&mesh.client(0), &translate(&mesh.client(0), typed));
+        assert_eq!(["conn*ed", "-conn*ed", "a:b OR conn*ed", "conn* *ed"].map(found), [2, 1, 2, 3]);
     }
 }
 
@@ -182,6 +182,9 @@ const SEARCHES: &[(&str, &str)] = &[
     ("WARN disk is NOT healthy", "disk"),
     ("ti*ut -or*rs", "health"),
     ("ti*ut OR disk", "orders health disk"),
+    ("post*es OR mem*hed", "gson percent"),
+    ("find -me*ed", "url"),
+    ("mü*en OR ош*ка", "python url"),
     ("status!=200", "failed odd timed pairs"),
     ("status:5xx", "failed"),
     ("status:[500 TO 599]", "failed"),

@@ -24,6 +24,9 @@ impl Condition {
     /// Checks stages such as `| json | status="200"`.
     pub(super) fn new(filter: &str, reading: Reading) -> Result<Self, String> {
         let log = read(filter)?;
+        if log.stages.iter().any(Stage::has_wildcard) {
+            return Err("filter: forwarders of 0.3.0 cannot read `wildcard`; write a regular expression".to_owned());
+        }
         let is_template = |stage: &&Stage| matches!(stage, Stage::LineFormat(_) | Stage::LabelFormat(_));
         let templates = String::from_iter(log.stages.iter().filter(is_template).map(Stage::to_string));
         let mut names = templates.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
@@ -118,8 +121,12 @@ pub(super) fn translate(words: &str, saved: &[Capture]) -> Result<String, String
     if is_meant_as_logql(words) {
         return Err("words: this is LogQL; give its selector as the selector, and its stages as the filter".to_owned());
     }
-    let query = Words::read(words).and_then(|words| words.query(&all_streams(), |_| false));
+    let query = Words::read(words).and_then(|words| words.avoiding_wildcards().query(&all_streams(), |_| false));
     let mut query = query.map_err(|error| format!("words: {error}"))?;
+    // The regular expression misses metadata and escapes, so the rule would remove lines that have the word.
+    if query.stages.iter().flat_map(Stage::line_filters).any(|filter| filter.op == LineOp::NotMatch) {
+        return Err("words: a rule cannot exclude a word with a star in its middle; write `-a*` for `-a*b`".to_owned());
+    }
     saved.iter().for_each(|field| field.add_to(&mut query, 0, false));
     let LogExpr { selector, stages } = query;
     let all = all_streams().selector;

@@ -97,6 +97,14 @@ fn a_rule_becomes_a_query_unless_logql_lacks_its_pattern() {
 }
 
 #[test]
+fn a_wildcard_is_a_regex_that_a_rule_cannot_exclude() {
+    assert!(Definition::filter_for("a*b", &[]).unwrap().starts_with("|~ "));
+    for words in ["-a*b", "c OR -a*b"] {
+        assert!(Definition::filter_for(words, &[]).unwrap_err().contains("cannot exclude"), "{words}");
+    }
+}
+
+#[test]
 fn the_preset_for_passwords_is_stored_as_a_regex() {
     let rule = rule(json!({"action": "redact", "preset": "password"})).unwrap();
     assert_eq!(rule.definition.to_json(), json!({"action": "redact", "regex": *PASSWORD}).to_string());

@@ -3,16 +3,13 @@
 
 mod term;
 
-use super::{Clause, NESTING_MAX, Node, Test, Words, WordsError};
+use super::{Clause, NESTING_MAX, Node, Words, WordsError};
 
 /// Reads a text.
 pub(super) fn words(text: &str) -> Result<Words, WordsError> {
     let has_operators = text.split([' ', '(', ')']).any(|word| matches!(word, "AND" | "OR" | "NOT"));
     let mut reader = Reader { words: Words::default(), has_operators };
     reader.words.clauses = reader.clauses(text, Place::default())?;
-    let is_wildcard = |test: &Test| matches!(test, Test::Wildcard(_));
-    let has_wildcard = reader.words.terms_mut().iter().any(|term| term.tests.iter().any(is_wildcard));
-    reader.words.notes.extend(has_wildcard.then_some(STAR_WITHIN));
     reader.words.notes.sort_unstable();
     reader.words.notes.dedup();
     Ok(reader.words)
@@ -221,6 +218,4 @@ const AFTER_NOT: [&str; 16] = [
 ];
 const NOT_IS_TEXT: &str =
     "NOT is searched as a word, because messages have it before this word; a minus excludes a word";
-const STAR_WITHIN: &str =
-    "a word with a star in its middle misses metadata and escaped text; to find these, write `a* *b` for `a*b`";
 const OR_FIRST: &str = "OR binds more tightly than AND; add parentheses for another order";

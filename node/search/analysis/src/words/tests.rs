@@ -26,9 +26,13 @@ fn check(cases: &[(&str, &str)]) {
 }
 
 #[test]
-fn only_a_star_within_a_word_has_a_note() {
-    let has_note = |text: &str| Words::read(text).unwrap().notes.iter().any(|note| note.contains("star"));
-    assert_eq!(["conn*ed", "a OR (b -c*d)", "conn* *ed", "path:a*b"].map(has_note), [true, true, false, false]);
+fn only_a_star_within_a_word_is_a_wildcard() {
+    let has_wildcard = |text: &str| Words::read(text).unwrap().has_wildcard();
+    assert_eq!(["conn*ed", "a OR (b -c*d)", "conn* *ed", "path:a*b"].map(has_wildcard), [true, true, false, false]);
+    check(&[("conn*ed OR disk -*a*b", r#"|* wildcard("conn*ed") or "disk" !* wildcard("*a*b")"#)]);
+    let avoiding = Words::read("conn*ed").unwrap().avoiding_wildcards().query(&all_streams(), |_| false).unwrap();
+    let regex = r#"(?i)(?:\b|_)conn[^\s",]*ed(?:\b|_)"#;
+    assert_eq!(avoiding, log(&format!("{} |~ `{regex}`", all_streams())));
 }
 
 #[test]

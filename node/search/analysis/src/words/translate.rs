@@ -6,12 +6,13 @@ use logmesh_logql::{
     MatchOp, Matcher, REGEXES_MAX, Selector, Stage, label_of,
 };
 
-use super::{Clause, Node, TERMS_MAX, Test, Value, WordsError, escape, foreign_label, key_label, quote};
+use super::{Node, TERMS_MAX, Test, Value, Words, WordsError, escape, foreign_label, key_label, quote, wildcard_regex};
 use crate::needs::{form_of, needs_label, text_filter};
 
 /// The parts that a search adds to a query.
 #[derive(Default)]
 struct Additions {
+    avoids_wildcards: bool,
     matchers: Vec<Matcher>,
     texts: Vec<Stage>,
     needs_parser: bool,
@@ -77,13 +78,14 @@ pub fn with_parsers(log: LogExpr, keys: &[String]) -> LogExpr {
 }
 
 pub(super) fn query(
-    clauses: &[Clause],
+    Words { clauses, avoids_wildcards, .. }: &Words,
     within: &LogExpr,
     is_in_text: &dyn Fn(&str) -> bool,
 ) -> Result<LogExpr, WordsError> {
     let choices = clauses.iter().map(|clause| choices(&clause.node, false)).collect::<Result<Vec<_>, _>>()?.concat();
-    let (mut added, checks) = (Additions::default(), choices.concat());
-    if checks.iter().filter(|check| matches!(check.test, Test::Text(_))).count() >= REGEXES_MAX {
+    let mut added = Additions { avoids_wildcards: *avoids_wildcards, ..Additions::default() };
+    let checks = choices.concat();
+    if checks.iter().filter(|check| matches!(check.test, Test::Text(_) | Test::Wildcard(_))).count() >= REGEXES_MAX {
         return Err(WordsError::TooManyCombinations);
     }
     // After other stages, a label may have another value than in the selector.
@@ -144,13 +146,19 @@ impl Additions {
     fn add(&mut self, choice: &[Check<'_>], can_select: bool) {
         let (mut lines, mut filters, mut excludes) = (Vec::new(), Vec::new(), false);
         for Check { test, is_negative } in choice.iter().copied() {
+            let words = if is_negative { LineOp::NotWords } else { LineOp::Words };
             let filter = match test {
                 Test::Text(text) => {
-                    add_line_filter(&mut lines, if is_negative { LineOp::NotWords } else { LineOp::Words }, text);
+                    add_line_filter(&mut lines, words, LinePattern::Text(text.clone()));
                     continue;
                 }
-                Test::Wildcard(regex) => {
-                    add_line_filter(&mut lines, if is_negative { LineOp::NotMatch } else { LineOp::Match }, regex);
+                Test::Wildcard(word) if self.avoids_wildcards => {
+                    let op = if is_negative { LineOp::NotMatch } else { LineOp::Match };
+                    add_line_filter(&mut lines, op, LinePattern::Text(format!("(?i){}", wildcard_regex(word))));
+                    continue;
+                }
+                Test::Wildcard(word) => {
+                    add_line_filter(&mut lines, words, LinePattern::Wildcard(word.clone()));
                     continue;
                 }
                 Test::Field(key, value) => filter(&self.choose(key), value, is_negative),
@@ -235,8 +243,7 @@ impl Additions {
 }
 
 /// Adds an alternative. A negative filter with several would exclude the lines that have any of them.
-fn add_line_filter(filters: &mut Vec<LineFilter>, op: LineOp, text: &str) {
-    let text = LinePattern::Text(text.to_owned());
+fn add_line_filter(filters: &mut Vec<LineFilter>, op: LineOp, text: LinePattern) {
     match filters.iter_mut().find(|filter| filter.op == op && matches!(op, LineOp::Words | LineOp::Match)) {
         Some(filter) => filter.alternatives.push(text),
         None => filters.push(LineFilter { op, alternatives: vec![text] }),

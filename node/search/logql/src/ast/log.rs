@@ -164,6 +164,21 @@ impl Stage {
         matches!(self, Stage::LabelsOrWords(..)) || matches!(self, Stage::LineFilter(it) if it.searches_metadata())
     }
 
+    /// Returns whether the stage has a [`LinePattern::Wildcard`].
+    pub fn has_wildcard(&self) -> bool {
+        let mut patterns = self.line_filters().iter().flat_map(|filter| &filter.alternatives);
+        patterns.any(|pattern| matches!(pattern, LinePattern::Wildcard(_)))
+    }
+
+    /// Returns the filters of the stage that test the line.
+    pub fn line_filters(&self) -> &[LineFilter] {
+        match self {
+            Stage::LineFilter(filter) => std::slice::from_ref(filter),
+            Stage::LabelsOrWords(_, filters) => filters,
+            _ => &[],
+        }
+    }
+
     /// Returns whether the stage extracts labels from the line.
     pub fn extracts(&self) -> bool {
         self.is_parser() || matches!(self, Stage::Unpack)
@@ -259,6 +274,8 @@ pub enum LinePattern {
     Text(String),
     /// An IP address, range or network. Only for `|=` and `!=`.
     Ip(String),
+    /// A word in which each star stands for any text without a space, a quote or a comma. Only for `|*` and `!*`.
+    Wildcard(String),
 }
 
 /// The operators of line filters.

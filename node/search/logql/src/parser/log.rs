@@ -11,7 +11,7 @@ use crate::error::ParseError;
 use crate::ip::IpRange;
 use crate::lexer::{Symbol, TokenKind};
 use crate::patterns::LineShape;
-use crate::phrase::Phrase;
+use crate::phrase::{Phrase, Wildcard};
 
 impl Parser<'_> {
     /// Parses a selector and its pipeline.
@@ -113,7 +113,7 @@ impl Parser<'_> {
     fn line_filter(&mut self, op: LineOp) -> Result<LineFilter, ParseError> {
         self.take();
         let mut alternatives = vec![self.line_pattern(op)?];
-        while self.is_keyword_at(0, "or") && (matches!(self.peek_at(1), TokenKind::Text(_)) || self.ip_at(1)) {
+        while self.is_keyword_at(0, "or") && self.line_pattern_at(1) {
             self.take();
             self.count_term()?;
             alternatives.push(self.line_pattern(op)?);
@@ -121,7 +121,14 @@ impl Parser<'_> {
         Ok(LineFilter { op, alternatives })
     }
 
+    fn line_pattern_at(&self, ahead: usize) -> bool {
+        matches!(self.peek_at(ahead), TokenKind::Text(_)) || self.ip_at(ahead) || self.call_at(ahead, "wildcard")
+    }
+
     fn line_pattern(&mut self, op: LineOp) -> Result<LinePattern, ParseError> {
+        if matches!(op, LineOp::Words | LineOp::NotWords) && self.call_at(0, "wildcard") {
+            return Ok(LinePattern::Wildcard(self.wildcard()?));
+        }
         if self.ip_at(0) {
             if !matches!(op, LineOp::Contains | LineOp::NotContains) {
                 return Err(self.unexpected("STRING"));
@@ -143,7 +150,22 @@ impl Parser<'_> {
 
     /// Returns whether `ip(` comes after the next `ahead` tokens.
     fn ip_at(&self, ahead: usize) -> bool {
-        self.is_keyword_at(ahead, "ip") && *self.peek_at(ahead + 1) == TokenKind::Symbol(Symbol::ParenOpen)
+        self.call_at(ahead, "ip")
+    }
+
+    fn call_at(&self, ahead: usize, function: &str) -> bool {
+        self.is_keyword_at(ahead, function) && *self.peek_at(ahead + 1) == TokenKind::Symbol(Symbol::ParenOpen)
+    }
+
+    fn wildcard(&mut self) -> Result<String, ParseError> {
+        self.take();
+        self.expect_symbol(Symbol::ParenOpen)?;
+        let at = self.position();
+        let word = self.expect_text()?;
+        let part = Phrase::new(&Wildcard::longest_part(&word)).compile();
+        self.check_regex(at, part.and_then(|part| Ok(part.cost + Wildcard::new(&word)?.cost())))?;
+        self.expect_symbol(Symbol::ParenClose)?;
+        Ok(word)
     }
 
     fn ip(&mut self) -> Result<String, ParseError> {

@@ -15,7 +15,7 @@ use crate::ast::{LineFilter, LineOp, LinePattern};
 use crate::error::PlanError;
 use crate::ip::{IpRange, IpSearch};
 use crate::patterns::LineShape;
-use crate::phrase::{Escaped, Phrase};
+use crate::phrase::{Escaped, Phrase, Wildcard};
 
 /// A compiled line filter.
 #[derive(Debug)]
@@ -39,6 +39,8 @@ enum Pattern {
     Ip(Box<IpSearch>, Finder<'static>),
     /// A phrase in lines with one kind of escape, and a finder for the sign of this kind.
     Escaped(Box<Escaped>, Finder<'static>),
+    /// A wildcard, in the lines that have one spelling of its longest part.
+    Wildcard(Wildcard, Box<Pattern>),
 }
 
 impl LineTest {
@@ -55,37 +57,14 @@ impl LineTest {
         };
         let (in_metadata, mut patterns) = (filter.searches_metadata(), Vec::new());
         for alternative in &filter.alternatives {
-            let pattern = Pattern::new(filter.op, alternative, reading)?;
-            let escaped = match (&pattern, alternative) {
-                (Pattern::Regex(regex, _), LinePattern::Text(text)) if in_metadata => {
-                    Phrase::new(text).reading(reading).escaped(regex)
-                }
-                _ => Vec::new(),
-            };
-            patterns.push(pattern);
-            patterns.extend(escaped.into_iter().map(|escaped| {
-                let finder = Finder::new(escaped.sign);
-                Pattern::Escaped(Box::new(escaped), finder)
-            }));
+            patterns.extend(Pattern::all_of(filter.op, alternative, reading)?);
         }
         Ok(Self { negative, in_metadata, patterns })
     }
 
     /// Returns the approximate relative cost of the filter. Long literals are cheap, because they exclude most lines.
     pub(crate) fn cost(&self) -> usize {
-        let pattern = |pattern: &Pattern| match pattern {
-            Pattern::Escaped(..) => 0,
-            Pattern::Needle(finder) => 1_000_usize.saturating_sub(finder.needle().len()),
-            Pattern::Regex(_, finder) | Pattern::Shape(_, finder) | Pattern::Ip(_, finder)
-                if finder.needle().is_empty() =>
-            {
-                10_000
-            }
-            Pattern::Regex(_, finder) | Pattern::Shape(_, finder) | Pattern::Ip(_, finder) => {
-                2_000_usize.saturating_sub(finder.needle().len())
-            }
-        };
-        usize::from(self.negative) * 100_000 + self.patterns.iter().map(pattern).sum::<usize>()
+        usize::from(self.negative) * 100_000 + self.patterns.iter().map(Pattern::cost).sum::<usize>()
     }
 
     /// Returns the filter in the form that a scan of the store applies. `interrupt` cancels it.
@@ -118,30 +97,57 @@ impl LineTest {
 }
 
 impl Pattern {
-    fn new(op: LineOp, pattern: &LinePattern, reading: Reading) -> Result<Self, PlanError> {
-        let finder = |text: &[u8]| Finder::new(text).into_owned();
-        let text = match pattern {
-            LinePattern::Ip(pattern) => {
+    /// Returns the patterns of which a line must match one to match an alternative.
+    fn all_of(op: LineOp, alternative: &LinePattern, reading: Reading) -> Result<Vec<Self>, PlanError> {
+        let pattern = match (op, alternative) {
+            (_, LinePattern::Ip(pattern)) => {
                 let search = IpSearch::new(IpRange::new(pattern)?);
                 let text = search.literal().filter(|literal| !literal.ignore_case).map(|literal| literal.text);
-                return Ok(Pattern::Ip(Box::new(search), finder(&text.unwrap_or_default())));
+                Pattern::Ip(Box::new(search), finder(&text.unwrap_or_default()))
             }
-            LinePattern::Text(text) => text,
-        };
-        let regex = |compiled: Arc<LineRegex>| {
-            let finder = finder(compiled.literal());
-            Pattern::Regex(compiled, finder)
-        };
-        Ok(match op {
-            LineOp::Contains | LineOp::NotContains => Pattern::Needle(finder(text.as_bytes())),
-            LineOp::Match | LineOp::NotMatch => regex(line_regex(text)?),
-            LineOp::Words | LineOp::NotWords => regex(Phrase::new(text).reading(reading).compile()?),
-            LineOp::Pattern | LineOp::NotPattern => {
+            (_, LinePattern::Wildcard(word)) => {
+                let (whole, parts) = (Wildcard::new(word)?, Self::of_phrase(&Wildcard::longest_part(word), reading)?);
+                return Ok(parts.into_iter().map(|part| Pattern::Wildcard(whole.clone(), part.into())).collect());
+            }
+            (LineOp::Words | LineOp::NotWords, LinePattern::Text(text)) => return Self::of_phrase(text, reading),
+            (LineOp::Contains | LineOp::NotContains, LinePattern::Text(text)) => {
+                Pattern::Needle(finder(text.as_bytes()))
+            }
+            (LineOp::Match | LineOp::NotMatch, LinePattern::Text(text)) => Self::of_regex(line_regex(text)?),
+            (LineOp::Pattern | LineOp::NotPattern, LinePattern::Text(text)) => {
                 let shape = LineShape::new(text)?;
                 let finder = finder(shape.literal());
                 Pattern::Shape(Box::new(shape), finder)
             }
-        })
+        };
+        Ok(vec![pattern])
+    }
+
+    fn of_phrase(written: &str, reading: Reading) -> Result<Vec<Self>, PlanError> {
+        let phrase = Phrase::new(written).reading(reading);
+        let regex = phrase.compile()?;
+        let escaped = phrase.escaped(&regex).into_iter().map(|escaped| {
+            let finder = Finder::new(escaped.sign);
+            Pattern::Escaped(Box::new(escaped), finder)
+        });
+        Ok([Self::of_regex(regex)].into_iter().chain(escaped).collect())
+    }
+
+    fn of_regex(regex: Arc<LineRegex>) -> Self {
+        let finder = finder(regex.literal());
+        Pattern::Regex(regex, finder)
+    }
+
+    fn cost(&self) -> usize {
+        match self {
+            Pattern::Escaped(..) => 0,
+            Pattern::Wildcard(_, part) => part.cost(),
+            Pattern::Needle(finder) => 1_000_usize.saturating_sub(finder.needle().len()),
+            Pattern::Regex(_, finder) | Pattern::Shape(_, finder) | Pattern::Ip(_, finder) => match finder.needle() {
+                [] => 10_000,
+                needle => 2_000_usize.saturating_sub(needle.len()),
+            },
+        }
     }
 
     fn for_scan<'a>(&'a self, interrupt: &'a Interrupt) -> rows::LinePattern<'a> {
@@ -149,6 +155,7 @@ impl Pattern {
             Pattern::Regex(regex, _) => (regex.literals.texts.clone(), regex.literals.are_exact),
             Pattern::Ip(search, _) => (search.literal().into_iter().collect(), false),
             Pattern::Escaped(escaped, _) => (escaped.literals.clone(), false),
+            Pattern::Wildcard(_, part) => (part.for_scan(interrupt).literals, false),
             Pattern::Needle(finder) | Pattern::Shape(_, finder) => {
                 let text = finder.needle().to_vec();
                 let literal = (!text.is_empty()).then_some(Literal { text, ignore_case: false });
@@ -167,14 +174,18 @@ impl Pattern {
         if !is_exact && literals.iter().any(|literal| literal.text.len() == 1) && self.automaton(MANY_LINES).is_some() {
             literals.clear();
         }
-        let escape = match self {
+        rows::LinePattern { literals, confirm, automaton, escape: self.escape() }
+    }
+
+    fn escape(&self) -> Option<rows::Escape<'_>> {
+        match self {
             Pattern::Escaped(escaped, _) => {
                 let Escaped { sign, condition, needs_letters, .. } = &**escaped;
                 Some(rows::Escape { sign, condition, needs_letters: *needs_letters })
             }
+            Pattern::Wildcard(_, part) => part.escape(),
             Pattern::Needle(_) | Pattern::Regex(..) | Pattern::Shape(..) | Pattern::Ip(..) => None,
-        };
-        rows::LinePattern { literals, confirm, automaton, escape }
+        }
     }
 
     fn finder(&self) -> &Finder<'static> {
@@ -184,6 +195,7 @@ impl Pattern {
             | Pattern::Shape(_, finder)
             | Pattern::Ip(_, finder)
             | Pattern::Escaped(_, finder) => finder,
+            Pattern::Wildcard(_, part) => part.finder(),
         }
     }
 
@@ -200,6 +212,7 @@ impl Pattern {
             Pattern::Shape(shape, _) => shape.matches(line),
             Pattern::Ip(search, _) => search.range.is_in(line),
             Pattern::Escaped(escaped, _) => escaped.matches(line),
+            Pattern::Wildcard(whole, part) => part.confirms(line) && whole.is_in(line),
         }
     }
 
@@ -246,9 +259,13 @@ impl AutomatonSource for Pattern {
             Pattern::Regex(regex, _) => regex.automaton_for(lines),
             Pattern::Shape(shape, _) => shape.automaton(),
             Pattern::Ip(search, _) => search.automaton(),
-            Pattern::Needle(_) | Pattern::Escaped(..) => None,
+            Pattern::Needle(_) | Pattern::Escaped(..) | Pattern::Wildcard(..) => None,
         }
     }
+}
+
+fn finder(text: &[u8]) -> Finder<'static> {
+    Finder::new(text).into_owned()
 }
 
 /// Returns the row in `from..end` whose line contains byte `at`. The exponential search is fast for near rows and takes

@@ -158,7 +158,7 @@ fn add_packed_filters(stages: &mut Vec<Stage>) {
     let Some((Stage::Unpack, rest)) = stages[at..].split_first() else { return };
     let is_plain = |pattern: &LinePattern| match pattern {
         LinePattern::Text(text) => !text.contains(|letter: char| letter.is_control() || "\"\\/".contains(letter)),
-        LinePattern::Ip(_) => false,
+        LinePattern::Ip(_) | LinePattern::Wildcard(_) => false,
     };
     let filters = rest[..unchanged(rest)].iter().filter_map(|stage| match stage {
         Stage::LineFilter(LineFilter { op: LineOp::Contains, alternatives }) => {

@@ -154,7 +154,7 @@ fn of_matcher(matcher: &Matcher) -> Condition {
 
 fn of_line(filter: &LineFilter) -> Condition {
     let test = |pattern: &LinePattern| {
-        let LinePattern::Text(text) = pattern else { return None };
+        let (LinePattern::Text(text) | LinePattern::Wildcard(text)) = pattern else { return None };
         Text::of(filter.op, text).map(Test::Text)
     };
     filter

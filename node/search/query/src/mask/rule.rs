@@ -160,7 +160,7 @@ impl Rule {
         let Stage::LineFilter(filter) = compiled.log.stages.first()? else { return None };
         let texts = filter.alternatives.iter().map(|pattern| match pattern {
             LinePattern::Text(text) if filter.op == LineOp::Contains && !text.is_empty() => Some(text.as_str()),
-            LinePattern::Text(_) | LinePattern::Ip(_) => None,
+            LinePattern::Text(_) | LinePattern::Ip(_) | LinePattern::Wildcard(_) => None,
         });
         texts.collect()
     }

@@ -78,7 +78,7 @@ pub(super) fn expand(rule: &mut RuleSpec, regexes: &mut RegexAllowance) -> Check
     let lines = match (rule.lines.as_deref(), words(source)) {
         (None, Some(text)) => {
             let within = within(source, regexes)?;
-            let log = Words::read(text).and_then(|words| words.query(&within, |_| false));
+            let log = Words::read(text).and_then(|words| words.avoiding_wildcards().query(&within, |_| false));
             Expr::Log(with_parsers(log.map_err(|error| flaw(&["search"], error.to_string()))?, &fields(source)))
         }
         (None, None) if source.within.is_some() => return Err(flaw(&["within"], "only a search in words has it")),

@@ -96,9 +96,8 @@ fn line_filter(stage: &Stage) -> Result<(Vec<Regex>, bool), String> {
             Regex::new(&regex::escape(text)).map_err(|error| error.to_string())
         }
         (LineOp::Match | LineOp::NotMatch, LinePattern::Text(text)) => regex(text),
-        (LineOp::Pattern | LineOp::NotPattern | LineOp::Words | LineOp::NotWords, _) | (_, LinePattern::Ip(_)) => {
-            Err(ONLY_FILTERS.to_owned())
-        }
+        (LineOp::Pattern | LineOp::NotPattern | LineOp::Words | LineOp::NotWords, _)
+        | (_, LinePattern::Ip(_) | LinePattern::Wildcard(_)) => Err(ONLY_FILTERS.to_owned()),
     };
     let regexes = filter.alternatives.iter().map(compile).collect::<Result<_, _>>()?;
     Ok((regexes, matches!(filter.op, LineOp::Contains | LineOp::Match)))

@@ -6,7 +6,7 @@ use std::net::Ipv6Addr;
 
 use logmesh_logql::{CompareOp, Phrase, parse_quantity};
 
-use super::super::{KEYS_MAX, Node, STAR, Term, Test, Value, WordsError};
+use super::super::{KEYS_MAX, Node, Term, Test, Value, WordsError};
 
 /// The sign after the name of a field.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,11 +39,7 @@ pub(super) fn text(text: &str) -> (Node, &str) {
 fn wildcard(word: &str) -> Option<Test> {
     let parts = Vec::from_iter(word.trim_matches('*').split('*'));
     let is_word = |part: &&str| !part.is_empty() && part.chars().all(|it| it.is_alphanumeric() || "_-".contains(it));
-    let edge =
-        |letter: Option<char>| if letter.is_some_and(|it| it.is_ascii_alphanumeric()) { r"(?:\b|_)" } else { "" };
-    let (start, end) = (edge(word.chars().next()), edge(word.chars().next_back()));
-    (parts.len() > 1 && parts.iter().all(is_word))
-        .then(|| Test::Wildcard(format!("(?i){start}{}{end}", parts.join(STAR))))
+    (parts.len() > 1 && parts.iter().all(is_word)).then(|| Test::Wildcard(word.to_owned()))
 }
 
 /// Returns the test for text without quotes. Punctuation around it seldom matters, and JSON has it elsewhere.

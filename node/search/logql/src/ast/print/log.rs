@@ -120,6 +120,7 @@ impl Display for LinePattern {
         match self {
             LinePattern::Text(text) => Quoted(text).fmt(f),
             LinePattern::Ip(pattern) => write!(f, "ip({})", Quoted(pattern)),
+            LinePattern::Wildcard(word) => write!(f, "wildcard({})", Quoted(word)),
         }
     }
 }

@@ -44,7 +44,9 @@ pub(super) fn visit(log: &mut LogExpr, visitor: &mut Visitor<'_>) -> Result<(), 
                     match pattern {
                         LinePattern::Text(text) if text.is_empty() => {}
                         LinePattern::Text(text) if is_known => visitor(text, Place { is_regex, ..place })?,
-                        LinePattern::Text(_) | LinePattern::Ip(_) => return Err(UNSUPPORTED.to_owned()),
+                        LinePattern::Text(_) | LinePattern::Ip(_) | LinePattern::Wildcard(_) => {
+                            return Err(UNSUPPORTED.to_owned());
+                        }
                     }
                 }
             }

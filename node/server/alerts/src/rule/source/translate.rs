@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use logmesh_analysis::grafana::logs_of;
 use logmesh_api::alerts::groups::{GroupSpec, RuleSpec, Source};
-use logmesh_logql::RegexAllowance;
+use logmesh_logql::{Expr, RegexAllowance, Stage};
+use logmesh_protocol::level::Feature;
 use logmesh_protocol::time::TimeRange;
 use logmesh_query::{QueryError, QueryService, Scope, WordSearch};
 use tokio::time::{Instant, timeout_at};
@@ -26,6 +28,11 @@ pub struct Translator<'a> {
 impl Translator<'_> {
     /// Returns the group with the lasting translation of its words. Checks its sources and its team again.
     pub async fn translate(&self, group: Group) -> Result<Group, QueryError> {
+        if let Err(off) = self.queries.coordinator.mesh.level().require(Feature::Wildcards)
+            && group.rules.iter().any(|rule| has_wildcard(rule.expr.clone()))
+        {
+            return Err(QueryError::Invalid(off.to_string()));
+        }
         if group.spec.team.is_none() && group.spec.rules.iter().all(|rule| rule.source.search.is_none()) {
             return Ok(group);
         }
@@ -51,6 +58,10 @@ impl Translator<'_> {
         let search = WordSearch::new(self.queries, self.scope, log, self.range).lasting().with_fields(fields(source));
         Ok(search.translate(text).await?.query)
     }
+}
+
+fn has_wildcard(mut expr: Expr) -> bool {
+    logs_of(&mut expr).iter().flat_map(|log| &log.stages).any(Stage::has_wildcard)
 }
 
 /// Maximum time for the words of a group. It ends before a command stops waiting.
