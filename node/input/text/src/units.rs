@@ -28,7 +28,8 @@ fn part(text: &str) -> Option<Duration> {
         "ms" if let Ok(millis) = number.trim().parse() => return Some(Duration::from_millis(millis)),
         unit => (unit, 1),
     };
-    let number = Some(number.trim()).filter(|number| !number.is_empty())?;
+    // The comma of `1h,30m` is no decimal sign.
+    let number = Some(number.trim()).filter(|number| !number.is_empty() && !number.starts_with(','))?;
     without_days(&format!("0{number}{unit}"))?.checked_mul(hours)
 }
 
@@ -99,7 +100,7 @@ mod tests {
         }
         assert_eq!(["60m", "1.5h", "2 days", "soon"].map(plain_duration), ["60m", "90m", "2d", "soon"]);
         assert_eq!(parse_duration("5µs").map(show_duration).as_deref(), Ok("1ms"));
-        for bad in "|30|s|d|-1s|1h-1s|1h ago|1x|1M|1mo|99999999999999999d|1h2|é|8,760h|3,650d|1 5d".split('|') {
+        for bad in "|30|s|d|-1s|1h-1s|1h ago|1x|1M|1mo|99999999999999999d|1h2|é|8,760h|3,650d|1 5d|1h,30m".split('|') {
             assert!(parse_duration(bad).is_err(), "{bad:?} was read");
         }
     }
