@@ -218,8 +218,10 @@ impl<'a> Entries<'a> {
         let Some(id) = &entry.id else { return entry.nanos.map_or(arrival, refined) };
         let oldest = now.saturating_sub(limits.past_max).as_nanos();
         let mut first = |nanos| {
-            let identity = (id, entry.nanos, entry.line.len());
-            let time = order.first_time(&identity, (&entry.labels, &entry.line), nanos, oldest);
+            // With `keeps_whole`, rules may yet remove a part of the content.
+            let content = (&entry.labels, &entry.line);
+            let identity = (id, entry.nanos, entry.line.len(), Some(content).filter(|_| !limits.keeps_whole));
+            let time = order.first_time(&identity, content, nanos, oldest);
             self.given.push(time);
             time.nanos
         };

@@ -88,8 +88,8 @@ impl Order {
 
     /// Returns the time that an equal record has got earlier, unless it is before `oldest`. Otherwise returns `nanos`.
     ///
-    /// The result is stored, so it must not confirm a guess of what a rule removes from the `content`. After a start, the
-    /// `identity` alone therefore recognises the first repeat.
+    /// The result is stored, and can confirm a guess of the `identity`, but not of the `content`. After a start, the
+    /// identity alone therefore recognises the first repeat.
     pub(crate) fn first_time(
         &self,
         identity: &impl Serialize,

@@ -102,6 +102,18 @@ fn a_document_or_an_event_that_is_sent_again_with_its_id_counts_once() {
 }
 
 #[test]
+fn versions_of_a_document_with_one_length_count_once_across_a_restart() {
+    let _turn = Weight::Light.turn();
+    let (_directory, mut node, _) = start(&["forward+tcp"], |plan| plan);
+    let version = |message| format!("{}\n{}\n", json!({"index": {"_id": "1"}}), json!({"message": message}));
+    post(&node.client(), BULK, ["open", "done"].map(version).concat());
+    node.kill9();
+    node.restart();
+    post(&node.client(), BULK, ["open", "done"].map(version).concat());
+    assert_eq!(count(&node.client(), r#"{job="elasticsearch"}"#), 2);
+}
+
+#[test]
 fn an_erasure_leaves_no_hash_of_an_id() {
     let _turn = Weight::Light.turn();
     let (_directory, node, _) = start(&["forward+tcp"], |plan| plan);
