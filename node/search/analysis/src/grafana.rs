@@ -5,8 +5,6 @@ use logmesh_logql::{
     LogExpr, MatchOp, Matcher, MetricExpr, Phrase, RangeAggregation, Stage,
 };
 
-use crate::words::wildcard_regex;
-
 /// Returns the log queries in a query.
 pub fn logs_of(expr: &mut Expr) -> Vec<&mut LogExpr> {
     match expr {
@@ -94,20 +92,18 @@ fn without_words(filter: &LineFilter) -> LineFilter {
         LineOp::NotWords => LineOp::NotMatch,
         _ => return filter.clone(),
     };
-    let regex = |pattern: &LinePattern| match pattern {
-        LinePattern::Wildcard(word) => wildcard_regex(word),
-        LinePattern::Text(text) | LinePattern::Ip(text) => phrase_regex(text),
-    };
-    line_filter(op, format!("(?i){}", Vec::from_iter(filter.alternatives.iter().map(regex)).join("|")))
+    line_filter(op, format!("(?i){}", Vec::from_iter(filter.alternatives.iter().map(phrase_regex)).join("|")))
 }
 
-/// Returns a short expression for a phrase, in the syntax of RE2.
-fn phrase_regex(written: &str) -> String {
+/// Returns a short expression for a phrase or a wildcard, in the syntax of RE2. It needs the flag `i`.
+pub(crate) fn phrase_regex(pattern: &LinePattern) -> String {
+    let written = text_of(pattern);
     let text = Phrase::new(written).text;
     let is_in_word = |letter: char| letter.is_alphanumeric() && letter <= 'ԯ';
     let start = if text.starts_with(is_in_word) && !written.starts_with('*') { START } else { "" };
     let end = if text.ends_with(is_in_word) && !written.ends_with('*') { END } else { "" };
     let spelt = text.chars().map(|letter| match letter {
+        '*' if matches!(pattern, LinePattern::Wildcard(_)) => Phrase::GAP.to_owned(),
         '"' | '/' => format!(r"\\*{letter}"),
         '\\' => r"\\+".to_owned(),
         _ if ".+*?()|[]{}^$".contains(letter) => format!(r"\{letter}"),

@@ -399,14 +399,6 @@ fn escape(text: &str) -> String {
     escaped
 }
 
-/// Returns the regular expression for a [`Test::Wildcard`] in a line without escapes, in the syntax of RE2.
-pub(crate) fn wildcard_regex(word: &str) -> String {
-    let edge =
-        |letter: Option<char>| if letter.is_some_and(|it| it.is_ascii_alphanumeric()) { r"(?:\b|_)" } else { "" };
-    let (start, end) = (edge(word.chars().next()), edge(word.chars().next_back()));
-    format!("{start}{}{end}", Vec::from_iter(word.trim_matches('*').split('*').map(escape)).join(Phrase::GAP))
-}
-
 /// Writes a text in quotes, as a search reads it.
 pub fn quote(text: &str) -> String {
     let escaped = text.replace('\\', r"\\").replace('"', r#"\""#);

@@ -29,8 +29,8 @@ pub struct Phrase<'a> {
 }
 
 impl<'a> Phrase<'a> {
-    /// The regular expression for a star within a wildcard.
-    pub const GAP: &'static str = r#"[^\s",]*"#;
+    /// The regular expression for a star within a wildcard. It covers no start of an escape, which may stand for a space.
+    pub const GAP: &'static str = r#"[^\s",\\%+#\x1b\x{a0}\x{3000}]*"#;
 
     /// Reads the text of a filter. One star at each end lets the word continue there. All other stars are text.
     pub fn new(written: &'a str) -> Self {

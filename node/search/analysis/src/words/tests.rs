@@ -30,9 +30,17 @@ fn only_a_star_within_a_word_is_a_wildcard() {
     let has_wildcard = |text: &str| Words::read(text).unwrap().has_wildcard();
     assert_eq!(["conn*ed", "a OR (b -c*d)", "conn* *ed", "path:a*b"].map(has_wildcard), [true, true, false, false]);
     check(&[("conn*ed OR disk -*a*b", r#"|* wildcard("conn*ed") or "disk" !* wildcard("*a*b")"#)]);
-    let avoiding = Words::read("conn*ed").unwrap().avoiding_wildcards().query(&all_streams(), |_| false).unwrap();
-    let regex = r#"(?i)(?:\b|_)conn[^\s",]*ed(?:\b|_)"#;
-    assert_eq!(avoiding, log(&format!("{} |~ `{regex}`", all_streams())));
+    assert!(["java.lang.*Exception", "/api/*/users", "user*@example.org", "conn*ed,"].into_iter().all(has_wildcard));
+    assert!(!["count(*)", "41****11", "*/5", "/*/"].into_iter().any(has_wildcard));
+}
+
+#[test]
+fn the_regex_for_a_wildcard_finds_only_whole_words() {
+    let avoiding = Words::read("под*ние").unwrap().avoiding_wildcards().query(&all_streams(), |_| false).unwrap();
+    let [Stage::LineFilter(filter)] = &avoiding.stages[..] else { panic!("{avoiding}") };
+    assert!(!avoiding.stages[0].is_addition(), "{avoiding}");
+    let finds = |line: &str| LineTest::new(filter).unwrap().matches(line.as_bytes());
+    assert_eq!(["Подключение.", "переподключение", "подключением"].map(finds), [true, false, false]);
 }
 
 #[test]

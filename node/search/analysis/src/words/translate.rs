@@ -6,7 +6,8 @@ use logmesh_logql::{
     MatchOp, Matcher, REGEXES_MAX, Selector, Stage, label_of,
 };
 
-use super::{Node, TERMS_MAX, Test, Value, Words, WordsError, escape, foreign_label, key_label, quote, wildcard_regex};
+use super::{Node, TERMS_MAX, Test, Value, Words, WordsError, escape, foreign_label, key_label, quote};
+use crate::grafana::phrase_regex;
 use crate::needs::{form_of, needs_label, text_filter};
 
 /// The parts that a search adds to a query.
@@ -154,7 +155,8 @@ impl Additions {
                 }
                 Test::Wildcard(word) if self.avoids_wildcards => {
                     let op = if is_negative { LineOp::NotMatch } else { LineOp::Match };
-                    add_line_filter(&mut lines, op, LinePattern::Text(format!("(?i){}", wildcard_regex(word))));
+                    let regex = phrase_regex(&LinePattern::Wildcard(word.clone()));
+                    add_line_filter(&mut lines, op, LinePattern::Text(format!("(?i){regex}")));
                     continue;
                 }
                 Test::Wildcard(word) => {

@@ -274,7 +274,7 @@ pub enum LinePattern {
     Text(String),
     /// An IP address, range or network. Only for `|=` and `!=`.
     Ip(String),
-    /// A word in which each star stands for any text without a space, a quote or a comma. Only for `|*` and `!*`.
+    /// A word in which each star stands for a [gap](crate::Phrase::GAP). Only for `|*` and `!*`.
     Wildcard(String),
 }
 

@@ -126,7 +126,10 @@ impl Parser<'_> {
     }
 
     fn line_pattern(&mut self, op: LineOp) -> Result<LinePattern, ParseError> {
-        if matches!(op, LineOp::Words | LineOp::NotWords) && self.call_at(0, "wildcard") {
+        if self.call_at(0, "wildcard") {
+            if !matches!(op, LineOp::Words | LineOp::NotWords) {
+                return Err(self.error("wildcard can stand only after |* or !*"));
+            }
             return Ok(LinePattern::Wildcard(self.wildcard()?));
         }
         if self.ip_at(0) {
@@ -163,7 +166,12 @@ impl Parser<'_> {
         let at = self.position();
         let word = self.expect_text()?;
         let part = Phrase::new(&Wildcard::longest_part(&word)).compile();
-        self.check_regex(at, part.and_then(|part| Ok(part.cost + Wildcard::new(&word)?.cost())))?;
+        let cost = part.and_then(|part| Ok(part.cost + Wildcard::new(&word)?.cost()));
+        // The expression is always valid, so only its size can fail.
+        if cost.is_err() {
+            return Err(ParseError::at(self.text, at, "this word is too long, or has too many stars"));
+        }
+        self.check_regex(at, cost)?;
         self.expect_symbol(Symbol::ParenClose)?;
         Ok(word)
     }

@@ -64,6 +64,10 @@ mod tests {
             ("mü*en", r"M\xC3\xBCnchen", true),
             ("ist*bul", "İstanbul", true),
             ("a.*z", "abz", false),
+            ("conn*ed", r"conn%20closed conn+closed conn\nclosed conn#012closed conn%2Cclosed", false),
+            ("e*m", "\x1b[31merror\x1b[0m", false),
+            ("c*a9", "caf%C3%A9", false),
+            ("a*c", "a%2Fb%2Fc", true),
         ] {
             let (mut metadata, labels) = (Vec::new(), Labels::new([]));
             put_metadata(&mut metadata, "state", text);
@@ -76,6 +80,14 @@ mod tests {
                 assert_eq!(found, [passes; 2], "{query} in {text}");
             }
         }
-        assert!(parse(r#"{a="b"} |= wildcard("a*b")"#).is_err());
+    }
+
+    #[test]
+    fn a_refusal_names_its_cause() {
+        let long = format!("|* wildcard(`{}`)", "a*".repeat(5000));
+        for (filter, cause) in [("|= wildcard(`a*b`)", "only after |* or !*"), (&long, "too many stars")] {
+            let error = parse(&format!("{{a=`b`}} {filter}")).unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
+        }
     }
 }

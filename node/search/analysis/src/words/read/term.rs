@@ -35,11 +35,13 @@ pub(super) fn text(text: &str) -> (Node, &str) {
     (Node::of(vec![wildcard(word).unwrap_or_else(|| text_of(word))]), rest)
 }
 
-/// Returns the test for a word with stars between its letters.
+/// Returns the test for a word, a name or a path with stars in it. Other stars, as in `count(*)` and `41****11`, are text.
 fn wildcard(word: &str) -> Option<Test> {
+    let word = word.trim_end_matches([',', ';', ':', '.']);
     let parts = Vec::from_iter(word.trim_matches('*').split('*'));
-    let is_word = |part: &&str| !part.is_empty() && part.chars().all(|it| it.is_alphanumeric() || "_-".contains(it));
-    (parts.len() > 1 && parts.iter().all(is_word)).then(|| Test::Wildcard(word.to_owned()))
+    let is_word = |part: &&str| !part.is_empty() && part.chars().all(|it| it.is_alphanumeric() || "_-./@".contains(it));
+    (parts.len() > 1 && parts.iter().all(is_word) && word.contains(char::is_alphanumeric))
+        .then(|| Test::Wildcard(word.to_owned()))
 }
 
 /// Returns the test for text without quotes. Punctuation around it seldom matters, and JSON has it elsewhere.
