@@ -220,7 +220,7 @@ impl<'a> Entries<'a> {
         let mut first = |nanos| {
             // With `keeps_whole`, rules may yet remove a part of the content.
             let content = (&entry.labels, &entry.line);
-            let identity = (id, entry.nanos, entry.line.len(), Some(content).filter(|_| !limits.keeps_whole));
+            let identity = (id, entry.nanos, entry.line.len(), (!limits.keeps_whole).then_some(content));
             let time = order.first_time(&identity, content, nanos, oldest);
             self.given.push(time);
             time.nanos
