@@ -126,7 +126,7 @@ const TRACES: &[(u64, u64)] = &[
     (3, 0xf0b9_8d64_5693_72c1),
     (5, 0xeb37_7cd4_f30c_1755),
     (8, 0x4240_afd1_962a_4779),
-    (13, 0x7167_1b3d_09de_967f),
+    (13, 0x9faa_c8e5_5036_eac3),
     (21, 0x0c52_fba3_cdf9_748f),
     (34, 0x68c9_1351_da64_6386),
 ];
@@ -297,6 +297,7 @@ const FIXED: &[(u64, &str)] = &[
     (10_003_000_011_684, "simulator: it counted a handover that began and ended within one period as idle traffic"),
     (10_003_000_012_127, "simulator: it expected an old disk to know of an older release's stop once that was retired"),
     (10_003_000_017_387, "a segment without a second copy stayed finished when a member without a place returned"),
+    (10_005_400_010_266, "answers left out the intact copies of a batch that its origin had given up"),
     (10_000_000_001_099, "a head ended at a batch that an operator had given up"),
     (10_000_000_000_711_272, "a batch that was damaged on its only holder blocked all later receipts"),
     (10_000_000_008_110_453, "discarding refused records also gave up the recalled ones of their batch"),

@@ -48,8 +48,8 @@ impl SurveyAnswer {
     /// Replaces [`SurveyAnswer::members`] if the node [has an unknown loss](crate::replica::Replica::has_unknown_loss).
     pub(crate) const UNKNOWN_LOSS: [u8; 16] = *b"unknown loss    ";
 
-    /// Names the node's present journal, the only one that an old copy of its disk cannot have shortened. To coordinators of
-    /// all releases, the node is then impaired.
+    /// Names the node's present journal, because it may lack batches that it wrote. To coordinators of all releases, the node
+    /// is then impaired.
     pub(crate) fn name_journal(&mut self, journal: JournalId) {
         name_journal(&mut self.damaged, journal);
     }
@@ -225,7 +225,8 @@ fn named_journal(batches: &BTreeMap<SegmentId, SeqSet>) -> Option<JournalId> {
 ///   before that start.
 /// - If M starts from a disk that is older than the stop of N, it withdraws the excuse of N (`replica/on_rollback.rs`).
 /// - A node that has lost its store says so until an operator accepts the loss (`replica/on_loss.rs`).
-/// - Quarantined batches are reported as damaged, also after restarts, until they are repaired or expire.
+/// - Quarantined batches are reported as damaged, also after restarts, until they are repaired or expire. An origin that has
+///   given some up names its journal, so that the others list their copies.
 /// - Operators forget only nodes that are down. A node that is merely cut off continues to acknowledge records, so one that
 ///   the mesh gives up by itself stays expected.
 /// - A node that was given seeds but has not reached any of them coordinates no queries.
@@ -297,8 +298,8 @@ impl Known<'_> {
         }
         // An origin that names its journal has listed its own segments.
         for (segment, found) in &mut segments {
-            if journals.get(&segment.origin()).is_some_and(|present| *present != segment.journal) {
-                found.want_beyond(segment.origin());
+            if let Some(present) = journals.get(&segment.origin()) {
+                found.want_beyond(segment.origin(), *present == segment.journal);
             }
         }
         for standing in self.standings.values() {
@@ -333,11 +334,15 @@ impl Found {
         }
     }
 
-    /// Wants the batches that `origin` lacks and others have, even if they cannot read them.
-    fn want_beyond(&mut self, origin: NodeId) {
-        let all = self.sources.iter().fold(self.damaged.clone(), |all, source| all.union(&source.held));
-        let own = self.sources.iter().filter(|source| source.node == origin);
-        self.want(&own.fold(all, |rest, source| rest.difference(&source.held)));
+    /// Wants the batches that `origin` lacks and others have, even if they cannot read them. In a segment that `is_growing`, an
+    /// unreadable batch after the origin's last one may only be newer than the origin's answer.
+    fn want_beyond(&mut self, origin: NodeId, is_growing: bool) {
+        let own = self.sources.iter().find(|source| source.node == origin).map(|source| source.held.clone());
+        let own = own.unwrap_or_default();
+        let end = if is_growing { own.end() } else { self.damaged.end() };
+        let damaged = self.damaged.intersection(&SeqSet::from_range(0..end));
+        let all = self.sources.iter().fold(damaged, |all, source| all.union(&source.held));
+        self.want(&all.difference(&own));
     }
 }
 

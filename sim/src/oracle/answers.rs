@@ -55,7 +55,8 @@ impl Batch {
         let is_reached = |copy: &DiskCopy| !is_unnoticed || answer.surveyed.contains(&node(copy.disk));
         // Excuse: "or an operator has given it up"
         let is_given_up = self.given_up.contains(&CopyState::Damaged);
-        is_heard && !is_given_up && self.known_copies(answer).any(is_reached)
+        let is_at_hand = |copy: &DiskCopy| copy.state == CopyState::Whole && answer.surveyed.contains(&node(copy.disk));
+        is_heard && self.known_copies(answer).any(|copy| is_reached(copy) && (!is_given_up || is_at_hand(copy)))
     }
 
     /// Returns whether the last copy was lost with a store, and no answer for its time may be complete.

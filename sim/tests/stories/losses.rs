@@ -61,6 +61,24 @@ fn a_batch_that_was_given_up_hides_no_later_one_from_the_heads() {
     assert_eq!(world.host(0).announced.heads.get(&(segment.window, segment.part)), Some(&4));
 }
 
+#[test]
+fn a_batch_that_its_origin_has_given_up_is_read_from_another_copy() {
+    for batches in [1, 3] {
+        let mut world = mesh(3);
+        write(&mut world, &[0], batches);
+        world.run_for(secs(5));
+        world.inject(&Fault::FullDisk { node: 0, is_full: true });
+        let (segment, seq) = world.corrupt(0).expect("others have a copy");
+        world.send_input(0, Input::Verified { segment, damaged: SeqSet::from_range(seq..seq + 1), whole: false });
+        world.run_for(secs(5));
+        world.inject(&Fault::AcceptLoss { node: 0 });
+        world.run_for(secs(5));
+        assert!(replica(&world, 0).lost().is_empty() && (0..3).all(|index| world.query(index)));
+        world.inject(&Fault::FullDisk { node: 0, is_full: false });
+        assert_promises_kept(world);
+    }
+}
+
 /// Returns four nodes. The first has accepted records while it was cut off, and has returned without its store.
 fn after_a_loss() -> World {
     let mut world = mesh(4);

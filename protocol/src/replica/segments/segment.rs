@@ -197,6 +197,11 @@ impl Segment {
         !self.quarantined.is_empty() && !self.quarantined.intersection(&self.held).is_empty()
     }
 
+    /// Tells whether batches that an operator has given up since the start may still be missing.
+    pub(in crate::replica) fn lacks_given_up(&self) -> bool {
+        self.given_up_end > 0 && !self.held.is_superset(&SeqSet::from_range(0..self.given_up_end))
+    }
+
     /// Returns all batches that became durable here, including those that are damaged now.
     pub(in crate::replica) fn written(&self) -> SeqSet {
         self.held.union(&self.quarantined)
