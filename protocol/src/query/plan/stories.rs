@@ -222,16 +222,24 @@ fn other_holders_scan_the_damaged_batches_of_a_live_origin() {
 }
 
 #[test]
-fn other_holders_scan_what_an_origin_lacks_of_its_earlier_journals() {
+fn other_holders_scan_what_an_origin_lacks_of_any_of_its_journals() {
     let (earlier, journal) = (segment(0, 0), JournalId { node: id(0), boot: Boot::from_bytes([9; 16]) });
-    let mut story = Story::new();
-    for segment in [earlier, SegmentId { journal, ..earlier }] {
+    let (mut story, segments) = (Story::new(), [earlier, SegmentId { journal, ..earlier }]);
+    for segment in segments {
         story = story.holds(0, segment, seqs(0, 4), 1).holds(1, segment, seqs(0, 9), 2);
     }
     story.answer(0).name_journal(journal);
     story.says(&[]);
-    assert_eq!(story.assign().scans, [(id(1), vec![(earlier, seqs(4, 9))])].into());
-    assert_eq!(story.assign().own[&id(0)].except, [(earlier, seqs(4, 9))].into());
+    let lacking = segments.map(|segment| (segment, seqs(4, 9)));
+    assert_eq!(story.assign().scans, [(id(1), lacking.to_vec())].into());
+    assert_eq!(story.assign().own[&id(0)].except, lacking.into());
+}
+
+#[test]
+fn unreadable_batches_after_the_last_one_of_a_present_journal_are_not_missing() {
+    let mut story = Story::new().holds(0, segment(0, 0), seqs(0, 4), 1).damaged(1, segment(0, 0), seqs(2, 9));
+    story.answer(0).name_journal(segment(0, 0).journal);
+    story.says(&[]);
 }
 
 #[test]
