@@ -37,7 +37,8 @@ pub struct SurveyAnswer {
     /// itself and has shown that it still has.
     pub rows: Vec<SurveyRow>,
     /// The batches that the node should hold but cannot read now, because they are damaged, quarantined or not verified
-    /// since the start. An entry without batches names the present journal.
+    /// since the start. The last entry without batches names the present journal. Earlier ones are segments of the node's
+    /// own, of which it has given up batches.
     pub damaged: BTreeMap<SegmentId, SeqSet>,
     /// The hours that the node has left to the archive, if it has listed its own segments. They are sent before the answer.
     #[serde(skip)]
@@ -278,7 +279,8 @@ impl Known<'_> {
     /// Returns all segments of the range that appear in answers or heads, with their holders and the batches to assign.
     fn segments(&self) -> BTreeMap<SegmentId, Found> {
         let mut segments: BTreeMap<SegmentId, Found> = BTreeMap::new();
-        let journals = BTreeMap::from_iter(self.answers().filter_map(|(node, answer)| Some((node, answer.journal()?))));
+        let naming = self.answers().filter_map(|(node, answer)| Some((node, (answer.journal()?, &answer.damaged))));
+        let naming = BTreeMap::from_iter(naming);
         for (node, answer) in self.answers() {
             for row in answer.rows.iter().filter(|row| overlaps(row.segment.window, &self.range)) {
                 let found = segments.entry(row.segment).or_default();
@@ -298,8 +300,8 @@ impl Known<'_> {
         }
         // An origin that names its journal has listed its own segments.
         for (segment, found) in &mut segments {
-            if let Some(present) = journals.get(&segment.origin()) {
-                found.want_beyond(segment.origin(), *present == segment.journal);
+            if let Some((present, lost)) = naming.get(&segment.origin()) {
+                found.want_beyond(segment.origin(), *present == segment.journal && !lost.contains_key(segment));
             }
         }
         for standing in self.standings.values() {
@@ -334,12 +336,12 @@ impl Found {
         }
     }
 
-    /// Wants the batches that `origin` lacks and others have, even if they cannot read them. In a segment that `is_growing`, an
-    /// unreadable batch after the origin's last one may only be newer than the origin's answer.
-    fn want_beyond(&mut self, origin: NodeId, is_growing: bool) {
+    /// Wants the batches that `origin` lacks and others have, even if they cannot read them. If the origin's copy `is_whole`, an
+    /// unreadable batch after its last one is only newer than its answer.
+    fn want_beyond(&mut self, origin: NodeId, is_whole: bool) {
         let own = self.sources.iter().find(|source| source.node == origin).map(|source| source.held.clone());
         let own = own.unwrap_or_default();
-        let end = if is_growing { own.end() } else { self.damaged.end() };
+        let end = if is_whole { own.end() } else { self.damaged.end() };
         let damaged = self.damaged.intersection(&SeqSet::from_range(0..end));
         let all = self.sources.iter().fold(damaged, |all, source| all.union(&source.held));
         self.want(&all.difference(&own));

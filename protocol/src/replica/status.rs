@@ -430,9 +430,11 @@ impl Replica {
         // as damaged.
         let are_deletions_known = self.deletions.are_known();
         // Quiet hosts have thousands of segments, but few journals.
-        let (mut journals, mut lacks_own) = (BTreeMap::new(), false);
+        let mut journals = BTreeMap::new();
         for (id, segment) in self.segments.within(range) {
-            lacks_own |= segment.lacks_given_up() && id.origin() == self.context.id;
+            if segment.lacks_given_up() && id.origin() == self.context.id {
+                answer.damaged.insert(*id, SeqSet::new());
+            }
             let (is_vouched, start) = *journals.entry(id.journal).or_insert_with(|| {
                 let row = self.members.table().row(id.origin());
                 let is_vouched = is_excepted(id.origin()) && row.is_some_and(|row| row.vouches_for(id.journal.boot));
@@ -457,7 +459,8 @@ impl Replica {
         }
         // Until the table has this node's new row, the others may not know of its start. They may also have copies of the
         // batches that it has given up.
-        if !is_excepted(self.context.id) || !self.members.is_mine_published() || lacks_own {
+        let has_given_up = answer.damaged.values().any(SeqSet::is_empty);
+        if !is_excepted(self.context.id) || !self.members.is_mine_published() || has_given_up {
             answer.name_journal(self.context.journal());
             answer.register = Some(query::Coverage::of_register(self, range));
         }

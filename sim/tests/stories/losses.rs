@@ -79,6 +79,25 @@ fn a_batch_that_its_origin_has_given_up_is_read_from_another_copy() {
     }
 }
 
+#[test]
+fn a_batch_that_only_its_origin_has_given_up_is_missing_while_a_holder_cannot_read_it() {
+    let mut world = mesh(2);
+    write(&mut world, &[0], 1);
+    world.run_for(secs(5));
+    (0..2).for_each(|node| world.inject(&Fault::FullDisk { node, is_full: true }));
+    let (segment, seq) = world.corrupt(0).expect("the other has a copy");
+    world.host(1).disk.corrupt(segment, seq);
+    for node in 0..2 {
+        world.send_input(node, Input::Verified { segment, damaged: SeqSet::from_range(seq..seq + 1), whole: false });
+    }
+    for (node, is_complete) in [(0, false), (1, true)] {
+        world.run_for(secs(5));
+        world.inject(&Fault::AcceptLoss { node });
+        world.run_for(secs(5));
+        assert_eq!([world.query(0), world.query(1)], [is_complete; 2], "after node {node}");
+    }
+}
+
 /// Returns four nodes. The first has accepted records while it was cut off, and has returned without its store.
 fn after_a_loss() -> World {
     let mut world = mesh(4);

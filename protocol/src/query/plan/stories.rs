@@ -236,10 +236,12 @@ fn other_holders_scan_what_an_origin_lacks_of_any_of_its_journals() {
 }
 
 #[test]
-fn unreadable_batches_after_the_last_one_of_a_present_journal_are_not_missing() {
+fn unreadable_batches_after_the_last_one_of_a_present_journal_are_missing_only_if_it_has_lost_some() {
     let mut story = Story::new().holds(0, segment(0, 0), seqs(0, 4), 1).damaged(1, segment(0, 0), seqs(2, 9));
     story.answer(0).name_journal(segment(0, 0).journal);
     story.says(&[]);
+    let story = story.damaged(0, segment(0, 0), SeqSet::new());
+    story.says(&["no intact copy was found of some batches from node 0; at least 5 batches are missing"]);
 }
 
 #[test]
