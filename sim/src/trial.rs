@@ -166,8 +166,10 @@ fn await_own_rows(world: &mut World) -> Result<(), String> {
     // Each node can release its segments once, and leave once.
     for _ in 0..=2 * world.hosts.len() {
         let running = || world.hosts.values().filter_map(|host| host.replica.as_ref());
-        let members = || running().filter(|replica| replica.row().state.is_member());
-        if running().all(|replica| knows(replica, replica) && members().all(|member| knows(member, replica))) {
+        // A node that has left answers surveys until it stops.
+        let is_asked = |state: MemberState| state.is_member() || state == MemberState::Left;
+        let asked = || running().filter(|replica| is_asked(replica.row().state));
+        if running().all(|replica| knows(replica, replica) && asked().all(|other| knows(other, replica))) {
             return Ok(());
         }
         world.run_for(GOSSIP_DELAY);

@@ -298,6 +298,7 @@ const FIXED: &[(u64, &str)] = &[
     (10_003_000_012_127, "simulator: it expected an old disk to know of an older release's stop once that was retired"),
     (10_003_000_017_387, "a segment without a second copy stayed finished when a member without a place returned"),
     (10_005_400_010_266, "answers left out the intact copies of a batch that its origin had given up"),
+    (10_005_400_026_820, "simulator: it asked before a changed row had reached a node that had left and still ran"),
     (10_000_000_001_099, "a head ended at a batch that an operator had given up"),
     (10_000_000_000_711_272, "a batch that was damaged on its only holder blocked all later receipts"),
     (10_000_000_008_110_453, "discarding refused records also gave up the recalled ones of their batch"),
