@@ -5,6 +5,7 @@ import { useEffect, useState } from "preact/hooks";
 import { FindBar } from "../findbar";
 import { count, plural, visible } from "../format";
 import { caller, mayTry } from "../session";
+import { type Figure, Summary } from "../summary";
 import { ActiveAlerts, alertsOf } from "./active";
 import { isAboutMesh, readReceivers, readRules, readSilences, type Receiver, type Rule, type Silence } from "./api";
 import { EditDialog } from "./edit";
@@ -105,7 +106,7 @@ function Figures({
   });
   const down = receivers?.filter(({ failing }) => failing);
   const names = (down?.length ? down : receivers)?.map(({ name }) => visible(name));
-  const figures: [string, string, string][] = [
+  const figures: Figure[] = [
     [
       "Firing",
       inState("firing") ? plural(inState("firing"), "alert") : "Nothing",
@@ -119,15 +120,5 @@ function Figures({
     ],
     ["Silences", silences ? count(silences.length) : "–", ""],
   ];
-  return (
-    <section class="sum" aria-label="Summary">
-      {figures.map(([name, figure, note]) => (
-        <div key={name}>
-          <h2>{name}</h2>
-          <strong>{figure}</strong>
-          <p>{note}</p>
-        </div>
-      ))}
-    </section>
-  );
+  return <Summary figures={figures} />;
 }
