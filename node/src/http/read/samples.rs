@@ -28,11 +28,10 @@ pub(in super::super) async fn samples(State(app): State<SharedApp>, request: Htt
         Some(_) => return Err(bad_request("parameter combine: must be mean, sum, min or max")),
     };
     let (range, step) = (params.range(Clock::timestamp(), SINCE)?, params.duration("step")?.unwrap_or_default());
-    let time_max = app.config.query.timeout;
+    let (has_zeros, time_max) = (params.flag("zeros")?, app.config.query.timeout);
     let reading =
         keeper.chart(&app.alerts.duties, &figure, Wanted { range, step, combine, charged: &request.scope.charged });
     let (chart, completeness) = timeout(time_max, reading).await.map_err(|_| QueryError::TimedOut(time_max))??;
-    let has_zeros = request.params.flag("zeros")?;
     let mut fields = app.queries.run_blocking(move || chart.to_json(has_zeros)).await?;
     fields["keep"] = keeper.class().map(|class| show_duration(class.wanted.life())).into();
     request.answer_bare(fields, &completeness)
