@@ -105,6 +105,60 @@ fn both_sides_of_a_partition_change_tables_and_agree_afterwards() {
 }
 
 #[test]
+fn a_save_of_the_known_cells_wins_against_an_unknown_earlier_change() {
+    let _turn = Weight::Heavy.turn();
+    let mut mesh = Mesh::start(2, &[]);
+    mesh.wait_risen();
+    let [one, two] = [0, 1].map(|at| mesh.client(at));
+    let save_soon = |client: &Client, name, csv| eventually(LONG_TIMEOUT, "the save", || save(client, name, csv).ok());
+    let wait_shown = |client: &Client, name, csv: &str| {
+        eventually(LONG_TIMEOUT, csv, || client.output_of(&["table", "show", name]).ok().filter(|it| it == csv))
+    };
+    save_soon(&one, "owners", "a\nold\n");
+    wait_shown(&two, "owners", "a\nold\n");
+    mesh.nodes[0].terminate();
+    ["owners", "mark"].into_iter().for_each(|name| _ = save_soon(&two, name, "a\nnew\n"));
+    mesh.nodes[1].terminate();
+    mesh.nodes[0].restart();
+    save_soon(&one, "owners", "a\nold\n");
+    mesh.nodes[1].restart();
+    wait_shown(&one, "mark", "a\nnew\n");
+    eventually(LONG_TIMEOUT, "both changes", || one.run("table history owners").lines().nth(2).map(drop));
+    [one, two].iter().for_each(|client| _ = wait_shown(client, "owners", "a\nold\n"));
+}
+
+#[test]
+fn a_restore_from_another_mesh_overwrites_no_piece() {
+    let _turn = Weight::Light.turn();
+    let meshes = [(); 2].map(|()| Mesh::start(1, &[]));
+    for at in 0..200 {
+        let reply = meshes[at % 2].client(0).post(&format!("/logmesh/v1/table?name=t{at}"), &[], b"a\nb").unwrap();
+        assert_eq!(reply.status, 200);
+    }
+    let backup = meshes[0].directory().join("backup").display().to_string();
+    meshes[0].client(0).run(&["backup", "--to", &backup]);
+    meshes[1].client(0).run(&["restore", "--from", &backup, "--yes"]);
+    let list = meshes[1].client(0).run("table list");
+    assert_eq!(list.lines().skip(1).filter(|row| !row.contains("incomplete")).count(), 200);
+}
+
+#[test]
+fn a_title_above_a_single_column_is_no_header() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    for (title, table) in [
+        ("Blocked, since March\n", "network\n10.0.0.0/8\n192.0.2.1\n"),
+        ("Our best customers\n\n", "name\nann\nbob\n"),
+        ("Blocked users\n", "user\nann\n"),
+        ("", "User name\nann\nbob\n"),
+        ("", "host\nlocalhost\n10.0.0.1\n"),
+    ] {
+        save(&mesh.client(0), "list", [title, table].concat()).unwrap();
+        assert_eq!(mesh.client(0).output_of("table show list").unwrap(), table);
+    }
+}
+
+#[test]
 fn an_erased_text_leaves_all_versions_and_disks_and_cannot_come_back() {
     let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(3, &[]);

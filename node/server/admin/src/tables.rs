@@ -11,14 +11,15 @@ use bytes::Bytes;
 use logmesh_access::{Grant, Right};
 use logmesh_api::tables::SavedTable;
 use logmesh_ingest::text::decode;
+use logmesh_protocol::id::NodeId;
 use logmesh_protocol::level::Feature;
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::replica::Replica;
+use logmesh_protocol::time::Timestamp;
 use logmesh_query::tables::{Header, Sheet, Tables, Version, pieces};
 use logmesh_query::{QueryError, Texts};
 use logmesh_runtime::clock::rfc3339;
 use logmesh_runtime::policies::kinds::Kind;
-use logmesh_runtime::policies::slots::{Layout, Writer};
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
 use thiserror::Error;
 
@@ -46,6 +47,16 @@ pub enum Edit {
     Undo { to: Option<String> },
 }
 
+/// The node that makes a change.
+#[derive(Clone, Copy)]
+struct Writer {
+    node: NodeId,
+    /// A time that has certainly passed.
+    now: Timestamp,
+    /// Whether all members are live.
+    sees_all: bool,
+}
+
 /// The present version after an edit, and the rows that make it so.
 type Outcome = Result<(SavedTable, Vec<PolicyRow>), TableError>;
 
@@ -54,7 +65,10 @@ pub async fn change(services: &Services, request: Request) -> Result<SavedTable,
     services.queries.refuse_while_looking()?;
     services.mesh.level().require(Feature::Questions).map_err(|off| TableError::Refused(off.to_string()))?;
     let (_turn, node) = (services.policies.operator_turn().await, services.node);
-    let state = move |replica: &Replica, now| (replica.policies().clone(), Writer::of(replica, node, now));
+    let state = move |replica: &Replica, now| {
+        let sees_all = replica.members().iter().all(|member| member.live || !member.state.is_member());
+        (replica.policies().clone(), Writer { node, now: replica.clock_status(now).certain, sees_all })
+    };
     let (table, writer) = services.mesh.ask(state).await.ok_or(PolicyError::Stopping)?;
     let masks = services.deleted.borrow().masks.clone();
     let (saved, rows) =
@@ -122,13 +136,16 @@ impl Request {
             return Err(TableError::OnlyAdmins);
         }
         self.complete(&mut next, latest, &packed, writer);
-        let is_same =
-            |it: &&&Version<'_>| it.digest().as_ref() == Some(&next.digest) && was_shared == next.about.shared;
-        match (&self.edit, history.first().filter(is_same)) {
-            (Edit::Save { .. }, Some(same)) => Ok((
-                SavedTable { names: next.about.names, notes: next.about.notes, ..same.header.about.clone() },
-                Vec::new(),
-            )),
+        let is_same = |it: &Version<'_>| it.digest().as_ref() == Some(&next.digest) && was_shared == next.about.shared;
+        match (&self.edit, history.first().copied()) {
+            // Another node may have a later version, so equal cells are saved, too. They take no place in the history.
+            (Edit::Save { .. }, Some(same)) if is_same(same) => {
+                let mut others = Tables::of(table);
+                others.versions.retain(|version| version.key != same.key);
+                next.earlier = same.header.earlier.clone();
+                let (saved, rows) = add(table, &others, next, &packed, writer)?;
+                Ok((saved, [rows, tombstones(table, [same])].concat()))
+            }
             (Edit::Remove { forever: true }, _) => Ok((next.about, tombstones(table, history.into_iter().rev()))),
             _ => add(table, &tables, next, &packed, writer),
         }
@@ -156,11 +173,10 @@ fn add(table: &PolicyTable, tables: &Tables<'_>, mut next: Header, packed: &[Str
     let (forgotten, mut notes) = (surplus(tables, &next.about)?, std::mem::take(&mut next.about.notes));
     let names = std::mem::take(&mut next.about.names);
     let (id, mut after, mut rows) = (&next.about.version, table.clone(), Vec::new());
+    let mut keys = free_keys(table, writer);
     let values = packed.iter().enumerate().map(|(number, packed)| format!("{id} {number} {packed}"));
     for value in values.chain([serde_json::json!(next).to_string()]) {
-        let key = LAYOUT
-            .free_key(id, writer, |key| after.get(key).is_none())
-            .ok_or_else(|| LAYOUT.full("the mesh", LAYOUT.count))?;
+        let key = keys.next().ok_or_else(|| TableError::Refused("the mesh has too many tables; remove one".into()))?;
         rows.push(after.put(&key, value, None, writer.now).map_err(PolicyError::from)?);
         after.merge(rows.last().cloned());
     }
@@ -168,6 +184,18 @@ fn add(table: &PolicyTable, tables: &Tables<'_>, mut next: Header, packed: &[Str
     notes
         .extend(is_final.then(|| "the quota has no space for the version before, so this cannot be undone".to_owned()));
     Ok((SavedTable { names, notes, ..next.about }, [rows, tombstones(table, forgotten)].concat()))
+}
+
+/// Returns the keys for new rows. Each node has its own, so neither a partition nor the backup of another mesh overwrites one.
+/// Tombstones stay forever, so beyond a limit the node takes those of others.
+fn free_keys(table: &PolicyTable, writer: Writer) -> impl Iterator<Item = String> {
+    let prefix = format!("{}{}/", Kind::Table.prefix(), writer.node.short());
+    let rows = Vec::from_iter(table.rows().filter(|row| row.key.starts_with(Kind::Table.prefix())));
+    let unused = rows.iter().filter(|row| row.value.is_none()).map(|row| row.key.clone());
+    let (own, others): (Vec<_>, Vec<_>) = unused.partition(|key| key.starts_with(&prefix));
+    let left = if writer.sees_all { KEYS_MAX } else { 2 * KEYS_MAX }.saturating_sub(rows.len());
+    let new = (0..2 * KEYS_MAX).map(move |number| format!("{prefix}{number}")).filter(|key| table.row(key).is_none());
+    own.into_iter().chain(new.take(left)).chain(others)
 }
 
 /// Returns the earlier versions that must go when `next` is added. The oldest of a history go first, so a removal outlasts
@@ -239,8 +267,9 @@ pub enum TableError {
     Policy(#[from] PolicyError),
 }
 
-/// The keys of headers and pieces: an eighth of the rows that the policies can have. At least half of them stay free.
-const LAYOUT: Layout = Layout { kind: Kind::Table, count: 4096, noun: "pieces of tables" };
+/// Maximum keys of headers and pieces: an eighth of the rows that the policies can have. At least half of them stay free.
+/// While a member is away, there can be twice as many.
+const KEYS_MAX: usize = 4096;
 /// Maximum size of all versions: a fifth of the bytes that the policies can have.
 const MESH_BYTES_MAX: usize = 16 << 20;
 /// Maximum size of the versions of a tenant, for each team.

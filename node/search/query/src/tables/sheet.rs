@@ -137,15 +137,35 @@ fn find_header(head: &[(usize, StringRecord)]) -> Option<usize> {
     widths.sort_unstable();
     let usual = *widths.get(widths.len() / 2)?;
     let is_remark = |it: &StringRecord| (it[0].starts_with('#') || it[0].ends_with(':')) && filled(it) < usual.max(2);
-    head.iter().position(|(_, record)| 2 * filled(record) > usual && !is_remark(record))
+    (0..head.len()).find(|at| {
+        2 * filled(&head[*at].1) > usual && !is_remark(&head[*at].1) && !(usual == 1 && is_title(&head[*at..]))
+    })
+}
+
+/// Returns whether the first row of a single column is a title. It has several words, and the next one looks like the header:
+/// it follows an empty line, begins one of these words, or is the last row before addresses or numbers.
+fn is_title(rows: &[(usize, StringRecord)]) -> bool {
+    let [(line, title), (next_line, next), rest @ ..] = rows else { return false };
+    let (title, name) = (title.as_slice().to_lowercase(), plain(&next[0]).to_lowercase());
+    let is_apart = *next_line > line + 1 && rest.first().is_some_and(|(third, _)| *third == next_line + 1);
+    let is_named = name.len() > 1 && title.split_whitespace().any(|word| word.starts_with(&name));
+    let has_values = !rest.is_empty() && rest.iter().all(|(_, record)| is_value(plain(&record[0])));
+    title.trim().contains(' ') && !is_value(&name) && (is_apart || is_named || has_values)
+}
+
+fn is_value(cell: &str) -> bool {
+    is_address(cell) || cell.parse::<u64>().is_ok()
+}
+
+fn is_address(cell: &str) -> bool {
+    cell.split('/').next().is_some_and(|it| it.parse::<IpAddr>().is_ok())
 }
 
 /// Returns the cells of the header, up to the last one with a name.
 fn names((line, header): &(usize, StringRecord)) -> Result<Vec<&str>, String> {
     let (mut names, mut seen) = (Vec::from_iter(header.iter().map(plain)), HashSet::new());
     names.truncate(names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1));
-    let is_address = |name: &&str| name.split('/').next().is_some_and(|it| it.parse::<IpAddr>().is_ok());
-    if names.iter().any(is_address) || names[0].parse::<u64>().is_ok() {
+    if names.iter().any(|name| is_address(name)) || is_value(names[0]) {
         return Err(format!("line {line} has values; add a first line with the names of the columns"));
     }
     match names.iter().find(|name| !name.is_empty() && !seen.insert(**name)) {

@@ -1,6 +1,5 @@
 //! Tests of the quotas of tables, and of concurrent changes.
 
-use logmesh_protocol::time::Timestamp;
 use logmesh_query::Scope;
 
 use super::*;
@@ -18,7 +17,7 @@ fn years_of_changes_stay_within_the_quotas_and_the_keys() {
     let all: [usize; 3] = ["a", "b", "c"].map(bytes);
     assert!(all.iter().sum::<usize>() <= MESH_BYTES_MAX && all.iter().all(|it| *it > 4 << 20), "{all:?}");
     assert!(tables.orphans.is_empty() && tables.versions.iter().all(|it| !it.header.about.incomplete));
-    assert!(table.rows().count() <= LAYOUT.count);
+    assert!(table.rows().count() <= KEYS_MAX);
 
     let mut fill = |tenant| {
         (0..).find_map(|at| Some((at, apply(table, tenant, &at.to_string(), save(&large(0)), (0, 50)).err()?)))
@@ -57,11 +56,12 @@ fn apply(
     tenant: &str,
     name: &str,
     edit: Edit,
-    (position, time): (usize, usize),
+    (node, time): (usize, usize),
 ) -> Result<SavedTable, TableError> {
     let request =
         Request { tenant: tenant.into(), name: name.into(), grant: Grant::admin("").into(), author: None, edit };
-    let writer = Writer { position, members: 3, now: Timestamp::from_nanos(time as i64 * 1_000) };
+    let (node, now) = (NodeId::from_bytes([node as u8; 32]), Timestamp::from_nanos(time as i64 * 1_000));
+    let writer = Writer { node, now, sees_all: true };
     let (saved, rows) = request.plan(table, &Texts::default(), writer)?;
     table.merge(rows);
     Ok(saved)
