@@ -92,7 +92,7 @@ fn the_command_prints_tables_and_says_what_they_leave_out() {
         cut,
     );
     check("* | stats sum(took) as t", &csv, "t\n70.42\n", "t leaves out 1 of 4 lines without a readable value of took");
-    check("duration_ms:* | stats sum(duration_ms) as t", &["--output", "jsonl"], "{\"t\":5.01}\n", "");
+    check("duration_ms:* | stats sum(duration_ms) as t", &["--output", "jsonl"], "{\"t\":5010}\n", "");
     check(
         "* | stats sum(size) as s, min(took) as t, share(delta:<0) as p",
         &[],
@@ -116,6 +116,100 @@ fn the_command_prints_tables_and_says_what_they_leave_out() {
 }
 
 #[test]
+fn long_integers_keep_all_their_digits() {
+    let _turn = Weight::Light.turn();
+    let ids = ["9999999999999999999", "1234567890123456789", "10000000000000000000", "1234567890123456790"];
+    let lines = ids.map(|id| {
+        format!(r#"{{"id":{id},"minus":-{id},"end_ns":1800000000000000123,"start_ns":1800000000000000001}}"#)
+    });
+    let [c, a, d, b] = ids;
+    check_csv(
+        &lines,
+        &[
+            ("* | sort id | table id", &format!("{a} {b} {c} {d}"), ""),
+            ("* | sort -minus | head 2 | table minus", &format!("-{a} -{b}"), "head"),
+            ("* | stats min(id), max(id), max(minus)", &format!("{a},{d},-{a}"), ""),
+            (&format!("* | where id > {a} | stats count()"), "3", ""),
+            (&format!("* | where id:<={c} minus:<-{a} | stats count()"), "2", ""),
+            (&format!("id:[{b} TO {c}] | stats count()"), "2", ""),
+            (&format!("id:* -id:>{a} | table id"), a, ""),
+            ("* | head 1 | table end_ns - start_ns, id % 10, id + 1, abs(minus)", &format!("122,9,{d},{c}"), "head"),
+            (
+                &format!("* | head 1 | table {a}, round(id), 1800000000001 * 1000001"),
+                &format!("{a},{c},1800001800001000001"),
+                "head",
+            ),
+            ("* | stats count() by bin(id, 1) | stats count()", "4", ""),
+            ("id:in(* | stats min(id) as id) | table id", a, ""),
+        ],
+    );
+}
+
+#[test]
+fn the_name_of_a_field_decides_about_its_unit() {
+    let _turn = Weight::Light.turn();
+    let lines = [
+        "cpu=500m age=2d limit=500m took=120ms wait_ms=5000 x=2s",
+        "cpu=2 age=5m limit=2 took=7 wait_ms=10ms x=none",
+        "cpu=250m age=1h limit=1 took=300 wait_ms=0 x=1s",
+    ];
+    check_csv(
+        &lines,
+        &[
+            ("* | stats sum(cpu), sum(age)", "2.75,176700", ""),
+            ("* | stats sum(limit)", "3", "leaves out 1 of 3"),
+            ("* | eval cpu = limit | stats sum(cpu)", "3.5", ""),
+            ("* | sort -cpu | table cpu, cpu * 2", "2,4 0.5,1 0.25,0.5", ""),
+            ("* | stats count() by bin(cpu, 500m)", "0,1 0.5,1 2,1", ""),
+            ("cpu:>300m | stats count()", "2", ""),
+            ("cpu:<1 | stats count()", "2", ""),
+            ("* | where cpu:<1 | stats max(cpu) as most | where most:>300m", "0.5", ""),
+            ("* | where age:>1m | stats count()", "3", ""),
+            ("* | head 1 | table took, wait_ms, x", "0.12,5000,2s", "head"),
+            ("* | table took, wait_ms, x", "0.12,5000,2s 7,10,none 300,0,1s", "took has the type duration"),
+            ("took:>100 | table took", "300", "a plain limit skips"),
+        ],
+    );
+}
+
+#[test]
+fn spreads_lists_and_texts_have_their_usual_names() {
+    let _turn = Weight::Light.turn();
+    let lines = Vec::from_iter((0..150).map(|at| format!("n={} odd={} id={at:03}", at % 3, at % 2)));
+    check_csv(
+        &lines,
+        &[
+            ("id:<3 | stats stdev(n), var(n), round(varp(n), 3), round(stddev(n), 3)", "1,1,0.667,0.816", ""),
+            ("id:<4 | stats values(n) by odd", r#"0,"[""0"",""2""]" 1,"[""0"",""1""]""#, ""),
+            ("* | stats values(id) as v | unroll v | stats count(), max(v)", "100,99", "lists at most 100 values"),
+            ("id:<4 | stats values(time) as v | unroll v | stats count()", "4", ""),
+            ("id:<2 | table len(tostring(n * 10))", "1 2", ""),
+        ],
+    );
+}
+
+/// Checks questions with their rows and a part of their notes, before and after the lines are sealed. The first line is the newest.
+fn check_csv(lines: &[impl AsRef<str>], cases: &[(&str, &str, &str)]) {
+    let mesh = Mesh::start(1, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "2s"), ("LOGMESH_QUERY_CACHE_MAX", "0")]);
+    let (client, now) = (mesh.client(0), now_nanos());
+    let entries = (1..).zip(lines).map(|(at, line)| ((now - at).to_string(), line.as_ref()));
+    client.push(&json!({ "app": "web" }), Vec::from_iter(entries));
+    let difference = |(question, rows, note): &(&str, &str, &str)| {
+        let (_, printed, told) = client.run_with_streams(&["query", "--output", "csv", question][..]);
+        let found = Vec::from_iter(printed.lines().skip(1)).join(" ");
+        let is_right = found == *rows && told.contains(note) && told.is_empty() == note.is_empty();
+        (!is_right).then(|| format!("{question}\n  {found}\n  {rows}\n  {told}"))
+    };
+    let mut differences = Vec::from_iter(cases.iter().filter_map(difference));
+    eventually(SHORT_TIMEOUT, "the lines are sealed", || {
+        let segments = mesh.client(0).json("/logmesh/v1/status")["segments"].clone();
+        (segments["batches"] == segments["sealed_batches"] && segments["batches"].as_u64() > Some(0)).then_some(())
+    });
+    differences.extend(cases.iter().filter_map(difference));
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+#[test]
 fn a_label_hides_no_field_except_from_rules() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
@@ -129,6 +223,9 @@ fn a_label_hides_no_field_except_from_rules() {
     assert_eq!(cells(&table("-host:shop.example | stats count() by host_extracted")), "host_extracted,count; other,1");
     assert!(table("* | stats count() by host")["notes"][0].as_str().unwrap().ends_with("which is host_extracted"));
     assert_eq!(count("host:shop.example"), Ok(2));
+    client.push(&json!({ "app": "pod" }), [((now - 1).to_string(), "service=shop")]);
+    let services = table("service:in(shop, web) | stats count() by service, service_extracted");
+    assert_eq!(cells(&services), "service,service_extracted,count; pod,shop,1");
     let lasting = client.get_with("/logmesh/v1/words", &[("words", "host:shop.example"), ("lasting", "true")]).unwrap();
     assert!(lasting.status == 200 && !lasting.text().contains("extracted"), "{}", lasting.text());
 }

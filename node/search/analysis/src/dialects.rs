@@ -3,15 +3,28 @@
 
 use std::sync::LazyLock;
 
-use logmesh_logql::{LineFilter, LineOp, LinePattern, LogExpr, Stage};
+use logmesh_logql::{Dimension, LineFilter, LineOp, LinePattern, LogExpr, Quantity, Stage, unit_of_name};
 use regex::Regex;
 
 use crate::question;
 use crate::words::{Test, Value, Words};
 
-/// Returns a note for a search within the lines of a query, if it has the syntax of another tool.
+/// Returns a note for a search within the lines of a query, if it has the syntax of another tool or lacks a unit.
 pub fn hint(text: &str, within: &LogExpr) -> Option<String> {
-    question::note(text).or_else(|| of_regex(text, within))
+    question::note(text).or_else(|| of_regex(text, within)).or_else(|| of_plain_limit(text))
+}
+
+/// Returns a note for a plain limit, if the name of its field tells a duration or a size, but no unit.
+fn of_plain_limit(text: &str) -> Option<String> {
+    Words::read(text).ok()?.terms_mut().into_iter().find_map(|term| {
+        let Some(Test::Field(key, Value::Compare(_, Quantity::Number(_)))) = term.tests.last() else { return None };
+        let example = match Dimension::of_name(key)? {
+            Dimension::Duration if unit_of_name(key).is_none() => "100ms",
+            Dimension::Size if !key.to_lowercase().contains("bytes") => "100KB",
+            Dimension::Duration | Dimension::Size | Dimension::Cores => return None,
+        };
+        Some(format!("a plain limit skips any values of {key} that have a unit; for those, write one like {example}"))
+    })
 }
 
 fn of_regex(text: &str, within: &LogExpr) -> Option<String> {

@@ -74,7 +74,7 @@ pub use plan::{
     PartText, Piece, Plan, QueryParams, VALUES_MAX, dynamic_step, plan,
 };
 pub use predicate::Predicate;
-pub use question::{Unit, Value, unit_of_name};
+pub use question::{Dimension, Unit, Value, unit_of_name};
 pub use repeated::{Repeated, Source};
 pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntry, json_string_bytes, write_streams};
 pub use root::{Answered, Merge, MergedEntry, Scanner};

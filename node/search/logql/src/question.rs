@@ -21,13 +21,13 @@ use crate::lookup::Lookup;
 pub use bin::{Bin, read_time};
 pub(crate) use branch::{Branch, Codec};
 pub use function::{Function, Operator, Regex, Test};
-pub use measures::{Aggregate, Measure, Measures};
+pub use measures::{Aggregate, LISTED_BYTES_MAX, LISTED_MAX, Measure, Measures};
 pub(crate) use measures::{Batch, States, Tally};
 pub(crate) use step::Machine;
 pub use step::{Extractor, Step};
 pub use top::Order;
 pub(crate) use top::Top;
-pub use value::{Unit, Value, unit_of_name};
+pub use value::{Dimension, Unit, Value, unit_of_name};
 
 /// The number of a value in a row.
 pub type Slot = u16;

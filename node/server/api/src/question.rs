@@ -15,7 +15,8 @@ use crate::wording::{human_bytes, human_count, human_duration};
 pub struct Table {
     /// The columns.
     pub columns: Vec<Column>,
-    /// The rows, with a cell for each column. An empty cell is `null`.
+    /// The rows, with a cell for each column. An empty cell is `null`. In a column of numbers, an integer that a float would
+    /// round is a string, and so is a value that does not fit the type.
     pub rows: Vec<Vec<Value>>,
     /// Whether `head` or the limit of rows has left out rows.
     pub is_cut: bool,
@@ -126,6 +127,11 @@ pub fn cell_text(cell: &Value) -> String {
             other.as_f64().filter(|_| other.is_f64()).map_or_else(|| other.to_string(), |number| number.to_string())
         }
     }
+}
+
+/// Returns the number in a cell. It rounds a long integer.
+pub fn cell_number(cell: &Value) -> Option<f64> {
+    cell.as_f64().or_else(|| cell.as_str()?.parse().ok())
 }
 
 /// The route that answers a question.

@@ -9,7 +9,7 @@ use super::syntax::{self, Expression};
 use crate::words::{self, Node, Test};
 
 /// The measures, each with what it takes and does. `p95` stands for all percentiles.
-pub(super) const MEASURES: [(&str, Aggregate, &str); 13] = [
+pub(super) const MEASURES: [(&str, Aggregate, &str); 17] = [
     ("count", Aggregate::Count, "count() of the rows, or count(FIELD) of those that have it"),
     ("count_if", Aggregate::Count, "count_if(WORDS): the rows that pass"),
     ("share", Aggregate::Share, "share(WORDS): their share of all rows"),
@@ -20,13 +20,17 @@ pub(super) const MEASURES: [(&str, Aggregate, &str); 13] = [
     ("max", Aggregate::Max, "max(FIELD): the greatest number or time"),
     ("median", Aggregate::Quantile(0.5), "median(FIELD)"),
     ("p95", Aggregate::Quantile(0.95), "p95(FIELD), or any other percentile, such as p99.9"),
-    ("stddev", Aggregate::Stddev, "stddev(FIELD): the standard deviation"),
+    ("stddev", Aggregate::Stddev(false), "stddev(FIELD): the standard deviation of the population"),
+    ("stdev", Aggregate::Stddev(true), "stdev(FIELD): the standard deviation of a sample"),
+    ("varp", Aggregate::Variance(false), "varp(FIELD): the variance of the population"),
+    ("var", Aggregate::Variance(true), "var(FIELD): the variance of a sample"),
+    ("values", Aggregate::Values, "values(FIELD): a list of the different values"),
     ("first", Aggregate::First, "first(FIELD): its earliest value"),
     ("last", Aggregate::Last, "last(FIELD): its latest value"),
 ];
 
 /// The functions, each with its least and greatest number of arguments, and what it takes and does.
-pub(super) const FUNCTIONS: [(&str, Function, [usize; 2], &str); 18] = [
+pub(super) const FUNCTIONS: [(&str, Function, [usize; 2], &str); 19] = [
     ("bin", Function::Bin(Bin::Months(1)), [1, 2], "bin(1h) of the time, or bin(FIELD, SIZE)"),
     ("route", Function::Route, [1, 1], "route(PATH): without ids and the query string"),
     ("pattern", Function::Pattern, [1, 1], "pattern(TEXT): without numbers, ids and quoted strings"),
@@ -43,6 +47,7 @@ pub(super) const FUNCTIONS: [(&str, Function, [usize; 2], &str); 18] = [
     ("upper", Function::Upper, [1, 1], "upper(TEXT)"),
     ("len", Function::Len, [1, 1], "len(TEXT): its characters"),
     ("concat", Function::Concat, [1, 64], "concat(A, B, …)"),
+    ("tostring", Function::Concat, [1, 1], "tostring(VALUE): its text, without a format"),
     ("substr", Function::Substr, [2, 3], "substr(TEXT, START, LENGTH), from 1 on"),
     ("replace", Function::Replace, [3, 3], "replace(TEXT, OLD, NEW)"),
 ];
@@ -151,7 +156,7 @@ impl Reader<'_> {
             Some(Value::Number(number, Unit::Plain)) if rest[word.len()..].starts_with('%') && self.is_percent() => {
                 Ok(Expression::Constant(Value::Number(number / 100.0, Unit::Share)))
             }
-            Some(value) => Ok(Expression::Constant(value)),
+            Some(value) => Ok(Expression::Constant(word.parse().map_or(value, Value::of_integer))),
             None if self.sign("(") => self.call(&word.to_ascii_lowercase(), start),
             None => Ok(Expression::Name(word.to_owned(), start)),
         }
@@ -290,11 +295,11 @@ pub(super) fn quantity(quantity: Quantity) -> Value {
     }
 }
 
-/// Returns whether a search reads a test like a stage. With a plain limit, it skips the values that have a unit.
+/// Returns whether a search reads a test like a stage. In a comparison, it skips values such as `2d`, or all that have a unit.
 fn is_searchable_test(test: &Test) -> bool {
     let Test::Field(name, value) = test else { return true };
-    let is_plain = matches!(value, words::Value::Compare(_, Quantity::Number(_)));
-    !is_plain && !["time", "line"].contains(&name.trim_end_matches("_extracted"))
+    !matches!(value, words::Value::Compare(_, Quantity::Number(_) | Quantity::Duration(_)))
+        && !["time", "line"].contains(&name.trim_end_matches("_extracted"))
 }
 
 /// Returns whether a word of a condition is the syntax of another language.

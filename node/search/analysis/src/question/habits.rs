@@ -134,7 +134,7 @@ fn compile(pattern: &str) -> Regex {
 }
 
 /// Patterns and their replacements, applied in this order. Each negated class must end with `]#` to match Unicode.
-const REWRITES: [(&str, &str); 45] = [
+const REWRITES: [(&str, &str); 51] = [
     (r"^(summarize|chart|aggregate)\s+", "stats "),
     (r"^timechart\s+span=(\w+)\s+(.*?)\s+by\s+(.*)", "stats $2 by bin($1), $3"),
     (r"^timechart\s+span=(\w+)\s+(.*)", "stats $2 by bin($1)"),
@@ -173,6 +173,12 @@ const REWRITES: [(&str, &str); 45] = [
     (r"\bquantile\((\d\d)0?,", "p$1("),
     (r"\bcount\(eval\((.*?)\)\)|\bcount\(\)\s+if\s*\((.*?)\)|\bcountif\((.*?)\)", "count_if($1$2$3)"),
     (r"\b(?:mean|average)\(", "avg("),
+    (r"\b(?:stdevp|stddev_pop)\(", "stddev("),
+    (r"\bstddev_samp\(", "stdev("),
+    (r"\b(?:variance|var_samp)\(", "var("),
+    (r"\b(?:variancep|var_pop|stdvar)\(", "varp("),
+    (r"\b(?:list|uniq_values|make_set|make_list)\(", "values("),
+    (r"\btonumber\(", "number("),
     (r"\bearliest\(", "first("),
     (r"\blatest\(", "last("),
     (r"\b_time:(\w+)|\b_time\s+span=(\w+)", "bin($1$2)"),
@@ -186,7 +192,7 @@ const REWRITES: [(&str, &str); 45] = [
 ];
 
 /// Advice for what has no direct translation.
-const ADVICE: [(&str, &str); 7] = [
+const ADVICE: [(&str, &str); 6] = [
     (r"^dedup\b", "take a row for each value, such as: stats last(line), max(time) by host"),
     (
         r"^(eventstats|streamstats|transaction|running_stats)\b",
@@ -202,10 +208,6 @@ const ADVICE: [(&str, &str); 7] = [
         "leave it out, because all fields of JSON and logfmt are read anyway",
     ),
     (r"^(bin|bucket)\s.*span=", "group by the bin, such as: stats count() by bin(1h)"),
-    (
-        r"\b(values|list|uniq_values|make_set|make_list)\(",
-        "group by the field to see its values, or use first(FIELD) or count_distinct(FIELD)",
-    ),
 ];
 
 /// Maximum size of a stage for which a spelling is sought.

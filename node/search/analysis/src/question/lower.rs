@@ -13,7 +13,7 @@ use logmesh_base::record::DETECTED_LEVEL;
 use logmesh_logql::question::{
     Aggregate, Bin, End, Function, Input, Measure, Operator, Order, Phase, Program, Slot, Step, prune, read_time,
 };
-use logmesh_logql::{CompareOp, Lookup, Unit, Value, unit_of_name};
+use logmesh_logql::{CompareOp, Dimension, Lookup, Unit, Value, unit_of_name};
 
 use super::habits::nearest;
 use super::syntax::{Expression, Kind, Named, Stage};
@@ -75,6 +75,10 @@ pub struct Column {
     pub aggregate: Option<Aggregate>,
     /// The seconds that a plain 1 means.
     pub scale: Option<f64>,
+    /// What it measures.
+    pub dimension: Option<Dimension>,
+    /// Whether its cells are texts, even if they look like numbers.
+    pub is_text: bool,
     /// Whether `sort` has named it.
     pub is_sorted: bool,
     selects: Option<Selects>,
@@ -205,7 +209,11 @@ impl Lowering<'_> {
             }
             _ => return Ok(()),
         };
-        let (of, into) = (of.as_deref().map(|of| self.value(of)).transpose()?, self.slot()?);
+        let (mut of, into) = (of.as_deref().map(|of| self.value(of)).transpose()?, self.slot()?);
+        // Without a step that reads them, nodes give a measure only the first and last time of equal rows.
+        if let Some(of) = of.as_mut().filter(|_| aggregate == Aggregate::Values) {
+            of.slot = self.call(Function::Concat, vec![of.slot])?;
+        }
         let time = match aggregate {
             Aggregate::First | Aggregate::Last => {
                 let bin = self.plan.columns.iter().find(|column| column.bin.is_some()).cloned();
@@ -215,10 +223,11 @@ impl Lowering<'_> {
             _ => None,
         };
         let is_count = matches!(aggregate, Aggregate::Count | Aggregate::Share | Aggregate::Distinct);
-        let scale = of.as_ref().and_then(|of| of.scale).filter(|_| !is_count);
+        let Column { scale, dimension, .. } = of.clone().filter(|_| !is_count).unwrap_or_default();
         self.plan.measures.extend(of.iter().filter(|_| !is_count).map(|of| (into, name.to_owned(), of.name.clone())));
-        measures.push(Measure { aggregate, of: of.map(|of| of.slot), time, into, scale, unit: None });
-        columns.push(Column { aggregate: Some(aggregate), scale, ..Column::new(own_name, into) });
+        measures.push(Measure { aggregate, of: of.map(|of| of.slot), time, into, scale, dimension, unit: None });
+        let scale = scale.filter(|_| !matches!(aggregate, Aggregate::Variance(_)));
+        columns.push(Column { aggregate: Some(aggregate), scale, dimension, ..Column::new(own_name, into) });
         Ok(())
     }
 
@@ -312,7 +321,8 @@ impl Lowering<'_> {
 
     fn named(&mut self, named: &Named) -> Result<Column, Mistake> {
         let column = self.value(&named.value)?;
-        Ok(Column { name: named.name.clone(), scale: column.scale.or(unit_of_name(&named.name)), ..column })
+        let Column { name, scale, dimension, .. } = Column::new(&named.name, column.slot);
+        Ok(Column { name, scale: column.scale.or(scale), dimension: column.dimension.or(dimension), ..column })
     }
 
     /// Adds the steps for an expression, and returns its result.
@@ -326,30 +336,51 @@ impl Lowering<'_> {
                 });
             }
             Expression::Words(node, at) => return Ok(Column::new("", self.condition(node, *at)?)),
-            Expression::Constant(value) => {
-                return Ok(Column::new("", self.call(Function::Constant(value.clone()), Vec::new())?));
-            }
+            Expression::Constant(value) => return Ok(Column::new("", self.constant(value.clone())?)),
             Expression::Call(function, arguments) => (function, arguments),
         };
         let typed = arguments;
-        let arguments = match (function, &typed[..]) {
+        let mut arguments = match (function, &typed[..]) {
             (Function::Compare(op), [one, other]) => vec![self.side(one, *op, other)?, self.side(other, *op, one)?],
             _ => typed.iter().map(|argument| self.value(argument)).collect::<Result<Vec<_>, _>>()?,
         };
-        let slots = match (function, &arguments[..]) {
+        let (dimension, mut function) = (arguments.iter().find_map(|it| it.dimension), function.clone());
+        for (argument, typed) in arguments.iter_mut().zip(typed).filter(|_| function.takes_numbers()) {
+            argument.slot = match typed {
+                Expression::Constant(value @ Value::Number(..)) => self.constant(beside(value.clone(), dimension))?,
+                _ => self.quantity(argument)?,
+            };
+        }
+        if let (Function::Bin(bin), [_, Expression::Constant(size)]) = (&mut function, &typed[..])
+            && let Value::Number(size, _) = beside(size.clone(), dimension)
+        {
+            *bin = Bin::Size(size);
+        }
+        let slots = match (&function, &arguments[..]) {
             (Function::Compare(_) | Function::Compute(Operator::Add | Operator::Subtract), [one, other]) => {
                 self.alike(one, other)?
             }
             (Function::Bin(_), [one, size]) => vec![self.in_unit_of(one, size, typed)?, size.slot],
             _ => arguments.iter().map(|argument| argument.slot).collect(),
         };
-        let bin = if let Function::Bin(bin) = function { Some(*bin) } else { None };
+        let bin = if let Function::Bin(bin) = function { Some(bin) } else { None };
         let keeps_unit = matches!(function, Function::Round | Function::Abs | Function::Coalesce);
         Ok(Column {
             bin,
             scale: arguments[0].scale.filter(|_| keeps_unit),
-            ..Column::new("", self.call(function.clone(), slots)?)
+            dimension,
+            is_text: function == Function::Concat,
+            ..Column::new("", self.call(function, slots)?)
         })
+    }
+
+    /// Returns the values of a column, with `5m` as its dimension reads it.
+    fn quantity(&mut self, column: &Column) -> Result<Slot, Mistake> {
+        let is_time = self.plan.program.inputs.contains(&(column.slot, Input::Time));
+        column
+            .dimension
+            .filter(|_| !is_time)
+            .map_or(Ok(column.slot), |dimension| self.call(Function::Read(dimension), vec![column.slot]))
     }
 
     /// Like [`Lowering::value`], for a side of a comparison. It refuses limits that no value can pass.
@@ -357,11 +388,10 @@ impl Lowering<'_> {
         let is_time = matches!(other, Expression::Name(name, _) if name == "time" && self.is_time(name));
         let is_order = !matches!(op, CompareOp::Equal | CompareOp::NotEqual);
         match own {
-            Expression::Constant(Value::Text(text)) if (is_order || is_time) && Value::read(text).is_none() => {
+            Expression::Constant(Value::Text(text)) if is_time || (is_order && Value::read(text).is_none()) => {
                 let time = read_time(text, self.context.zone).ok_or_else(|| self.mistake(self.at, LIMITS))?;
                 self.value(&Expression::Constant(time))
             }
-            Expression::Constant(Value::Text(_)) => self.value(own),
             _ if is_time && own.is_arithmetic() => Err(self.mistake(self.at, LIMITS)),
             _ => self.value(own),
         }
@@ -379,7 +409,7 @@ impl Lowering<'_> {
         if !matches!(typed[1], Expression::Constant(Value::Number(_, Unit::Plain))) {
             return self.call(Function::Like(scale), vec![value.slot, size.slot]);
         }
-        let unit = self.call(Function::Constant(Value::Number(scale, Unit::Seconds)), Vec::new())?;
+        let unit = self.constant(Value::Number(scale, Unit::Seconds))?;
         let seconds = self.call(Function::Like(scale), vec![value.slot, unit])?;
         self.call(Function::Compute(Operator::Divide), vec![seconds, unit])
     }
@@ -409,11 +439,15 @@ impl Lowering<'_> {
         }
         let slot = match name {
             _ if !self.plan.is_open && !self.is_lenient => return Ok(None),
-            _ if !self.plan.is_open => self.call(Function::Constant(Value::Empty), Vec::new())?,
+            _ if !self.plan.is_open => self.constant(Value::Empty)?,
             "time" => self.input(Input::Time)?,
             "line" => self.input(Input::Line)?,
             "level" => self.field(DETECTED_LEVEL)?,
             "time_extracted" | "line_extracted" | "level_extracted" => self.field(&name.replace("_extracted", ""))?,
+            "service_extracted" => {
+                let slots = vec![self.field(name)?, self.field("service")?];
+                self.call(Function::Coalesce, slots)?
+            }
             "service" if self.context.has_unknown_services => self.any_service()?,
             "service" => self.field(SERVICE_NAME)?,
             _ => self.field(name)?,
@@ -423,7 +457,7 @@ impl Lowering<'_> {
 
     fn any_service(&mut self) -> Result<Slot, Mistake> {
         let (label, field) = (self.field(SERVICE_NAME)?, self.field("service")?);
-        let unknown = self.call(Function::Constant(Value::of_text("unknown_service")), Vec::new())?;
+        let unknown = self.constant(Value::of_text("unknown_service"))?;
         let is_unknown = self.call(Function::Compare(CompareOp::Equal), vec![label, unknown])?;
         let told = self.call(Function::If, vec![is_unknown, field])?;
         self.call(Function::Coalesce, vec![told, label])
@@ -444,6 +478,10 @@ impl Lowering<'_> {
             return Ok(*slot);
         }
         self.slot().inspect(|slot| self.plan.program.inputs.push((*slot, input)))
+    }
+
+    fn constant(&mut self, value: Value) -> Result<Slot, Mistake> {
+        self.call(Function::Constant(value), Vec::new())
     }
 
     fn call(&mut self, function: Function, arguments: Vec<Slot>) -> Result<Slot, Mistake> {
@@ -487,11 +525,27 @@ impl Lowering<'_> {
 
 impl Column {
     fn new(name: &str, slot: Slot) -> Self {
-        Self { name: name.to_owned(), slot, scale: unit_of_name(name), ..Self::default() }
+        Self {
+            name: name.to_owned(),
+            slot,
+            scale: unit_of_name(name),
+            dimension: Dimension::of_name(name),
+            ..Self::default()
+        }
     }
 
     fn order(&self, is_descending: bool) -> Order {
-        Order { slot: self.slot, is_descending, scale: self.scale }
+        Order { slot: self.slot, is_descending, scale: self.scale, dimension: self.dimension }
+    }
+}
+
+/// Returns a constant as it is meant beside a column with this dimension. Beside cores, `500m` is no duration.
+fn beside(constant: Value, dimension: Option<Dimension>) -> Value {
+    match (constant, dimension) {
+        (Value::Number(seconds, Unit::Seconds), Some(Dimension::Cores)) if seconds % 60.0 == 0.0 => {
+            Value::Number(seconds / 60e3, Unit::Plain)
+        }
+        (constant, _) => constant,
     }
 }
 

@@ -87,7 +87,9 @@ impl ValueReader for Reader {
             return None;
         }
         let unit = match self.conversion.filter(|it| *it == Conversion::Any).map(|_| question::Value::read(&text)) {
-            Some(Some(question::Value::Number(_, unit))) => unit as u64,
+            Some(Some(question::Value::Number(_, unit))) if question::Value::long_integer(&text).is_none() => {
+                unit as u64
+            }
             Some(_) => return None,
             None => 0,
         };

@@ -33,7 +33,12 @@ impl Bin {
 
     /// Returns the start of a bin. That of a number has the unit of the size, so that `0` and `1ms` share one.
     pub(super) fn of(self, value: &Value, unit: Unit, zone: &TimeZone) -> Value {
-        match (value.typed(), self) {
+        match (value.typed(None), self) {
+            (_, Self::Size(size)) if value.is_long() && unit == Unit::Plain && size.fract() == 0.0 => {
+                let start =
+                    value.integer().and_then(|integer| integer.checked_sub(integer.checked_rem_euclid(size as i128)?));
+                start.map_or(Value::Empty, Value::of_integer)
+            }
             (Value::Time(time), _) => self.start(time, zone).map_or(Value::Empty, Value::Time),
             (Value::Number(number, own), Self::Size(size))
                 if own == unit || own == Unit::Plain || unit == Unit::Plain =>

@@ -9,7 +9,7 @@ use logmesh_template::{merge_ids, parse_float};
 use serde::{Deserialize, Serialize};
 
 use super::bin::Bin;
-use super::value::{Unit, Value};
+use super::value::{Dimension, Unit, Value};
 use crate::ast::{CompareOp, Expr, LabelFilter, Stage};
 use crate::error::PlanError;
 use crate::parser::parse;
@@ -26,6 +26,8 @@ pub enum Function {
     Compare(CompareOp),
     /// The first argument, but as a duration with these seconds for each 1 if it is plain and the second one is a duration.
     Like(f64),
+    /// The quantity that the argument is in a field with this dimension. Other values stay.
+    Read(Dimension),
     /// Whether the text of the argument passes.
     Test(Test),
     /// Whether all arguments hold.
@@ -106,21 +108,34 @@ impl Function {
         let [first, second, third] = [(); 3].map(|()| each.next().unwrap_or(&Value::Empty));
         match self {
             Self::Constant(value) => value.clone(),
-            Self::Compute(operator) => operator.of(first.typed(), second.typed()).unwrap_or_default(),
+            Self::Compute(operator) => {
+                let rounded = || operator.of(first.typed(None), second.typed(None));
+                operator.of_integers(first, second).or_else(rounded).unwrap_or_default()
+            }
             Self::Compare(op) => Value::of_truth(compare(*op, first, second)),
-            Self::Like(scale) => match (first.typed(), second.typed()) {
+            Self::Like(scale) => match (first.typed(None), second.typed(None)) {
                 (Value::Number(number, Unit::Plain), Value::Number(_, Unit::Seconds) | Value::Time(_)) => {
                     Value::of_number(number / scale.recip().round(), Unit::Seconds)
                 }
                 _ => first.clone(),
+            },
+            Self::Read(dimension) => match first.typed(Some(*dimension)) {
+                typed if typed.is_empty() || first.is_long() => first.clone(),
+                typed => typed,
             },
             Self::Test(test) => Value::of_truth(test.1.verdict(&first.text()) == Some(true)),
             Self::All => Value::of_truth(all.all(|value| !value.is_empty())),
             Self::Not => Value::of_truth(first.is_empty()),
             Self::Coalesce => all.find(|value| !value.is_empty()).cloned().unwrap_or_default(),
             Self::If => if first.is_empty() { third } else { second }.clone(),
+            Self::Number | Self::Round | Self::Floor | Self::Ceil
+                if first.is_long() && !second.text().starts_with('-') =>
+            {
+                first.clone()
+            }
+            Self::Abs if first.is_long() => Value::of_text(first.text().trim_start_matches('-')),
             Self::FromUnix | Self::Number | Self::Round | Self::Floor | Self::Ceil | Self::Abs => {
-                self.of_number(&first.typed(), number(second).unwrap_or(0.0)).unwrap_or_default()
+                self.of_number(&first.typed(None), number(second).unwrap_or(0.0)).unwrap_or_default()
             }
             Self::Lower => Value::of_text(first.text().to_lowercase()),
             Self::Upper => Value::of_text(first.text().to_uppercase()),
@@ -133,6 +148,12 @@ impl Function {
             Self::Pattern => Value::of_text(pattern(&first.text())),
             Self::Find(..) | Self::Cell(..) | Self::Bin(_) | Self::Hour => Value::Empty,
         }
+    }
+
+    /// Returns whether the arguments are quantities.
+    pub fn takes_numbers(&self) -> bool {
+        matches!(self, Self::Compute(_) | Self::Compare(_) | Self::Bin(_))
+            || matches!(self, Self::Number | Self::Round | Self::Floor | Self::Ceil | Self::Abs)
     }
 
     /// Returns an upper bound for the size of the result, if it can be much longer than each argument.
@@ -166,6 +187,18 @@ impl Function {
 }
 
 impl Operator {
+    /// Returns the exact result, if it and both operands are integers.
+    fn of_integers(self, left: &Value, right: &Value) -> Option<Value> {
+        let (left, right) = (left.integer()?, right.integer()?);
+        Some(Value::of_integer(match self {
+            Self::Add => left.checked_add(right)?,
+            Self::Subtract => left.checked_sub(right)?,
+            Self::Multiply => left.checked_mul(right)?,
+            Self::Divide => (left.checked_rem(right)? == 0).then(|| left / right)?,
+            Self::Remainder => left.checked_rem(right)?,
+        }))
+    }
+
     fn of(self, left: Value, right: Value) -> Option<Value> {
         use Unit::{Plain, Seconds, Share};
         let ((left, one), (right, other)) = match (self, left, right) {
@@ -197,7 +230,11 @@ impl Operator {
 
 /// As in a search, a plain number other than 0 is no duration. A plain limit has the unit of the value.
 fn compare(op: CompareOp, value: &Value, limit: &Value) -> bool {
-    match (value.typed(), limit.typed()) {
+    if value.is_long() && limit.is_long() {
+        return op.holds(&value.integer(), &limit.integer());
+    }
+    let typed = limit.typed(None);
+    match (value.typed(matches!(typed, Value::Number(_, Unit::Seconds)).then_some(Dimension::Duration)), typed) {
         (Value::Number(number, Unit::Plain), Value::Number(_, Unit::Seconds)) if number != 0.0 => false,
         (Value::Number(number, one), Value::Number(limit, other)) => {
             (one == other || one == Unit::Plain || other == Unit::Plain) && op.holds(&number, &limit)

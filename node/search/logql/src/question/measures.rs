@@ -1,12 +1,15 @@
 //! The measures of a group. They keep numbers in the summaries of LogQL, and count the values of each unit.
 
+use std::collections::BTreeSet;
+
 use logmesh_base::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::Slot;
 use super::top::Order;
-use super::value::{Unit, Value};
+use super::value::{Dimension, Unit, Value};
 use crate::ast::RangeOp;
+use crate::exact::Moments;
 use crate::focus::Focus;
 use crate::summary::Summary;
 
@@ -23,6 +26,8 @@ pub struct Measure {
     pub into: Slot,
     /// The seconds that a plain 1 means among durations.
     pub scale: Option<f64>,
+    /// What the argument measures.
+    pub dimension: Option<Dimension>,
     /// The unit of the result, once a scan has found several. Values that do not fit it are left out.
     pub unit: Option<Unit>,
 }
@@ -40,8 +45,10 @@ pub enum Aggregate {
     Sum,
     /// The mean.
     Avg,
-    /// The standard deviation of the population.
-    Stddev,
+    /// The standard deviation of the population, or with `true` of a sample.
+    Stddev(bool),
+    /// Its square, without a unit.
+    Variance(bool),
     /// The least number, or the earliest time.
     Min,
     /// The greatest number, or the latest time.
@@ -52,6 +59,8 @@ pub enum Aggregate {
     First,
     /// The value of the latest row that has one.
     Last,
+    /// The different texts, as a JSON array.
+    Values,
 }
 
 /// The rows of a group so far, as far as its measures need them.
@@ -67,9 +76,17 @@ struct State {
     counts: [u64; 6],
     summary: Option<Summary>,
     edge: Option<Box<Edge>>,
+    listed: Option<Box<Listed>>,
 }
 
-/// The first or last value.
+/// The least different texts within the limits, and one more, which shows that there are others.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Listed {
+    texts: BTreeSet<String>,
+    bytes: usize,
+}
+
+/// The first or last value, or the least or greatest integer that the summary has rounded.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Edge {
     is_last: bool,
@@ -97,6 +114,7 @@ pub(crate) struct Batch<'a> {
 pub(crate) struct Tally {
     by_unit: [u64; 4],
     pub(crate) read: u64,
+    /// For [`Aggregate::Values`], the groups whose lists are cut.
     pub(crate) unread: u64,
 }
 
@@ -105,11 +123,16 @@ impl Measure {
     pub(crate) fn op(&self) -> Option<RangeOp> {
         match self.aggregate {
             Aggregate::Sum | Aggregate::Avg => Some(RangeOp::SumOverTime),
-            Aggregate::Stddev => Some(RangeOp::StddevOverTime),
+            Aggregate::Stddev(_) | Aggregate::Variance(_) => Some(RangeOp::StddevOverTime),
             Aggregate::Min => Some(RangeOp::MinOverTime),
             Aggregate::Max => Some(RangeOp::MaxOverTime),
             Aggregate::Quantile(_) => Some(RangeOp::QuantileOverTime),
-            Aggregate::Count | Aggregate::Share | Aggregate::Distinct | Aggregate::First | Aggregate::Last => None,
+            Aggregate::Count
+            | Aggregate::Share
+            | Aggregate::Distinct
+            | Aggregate::First
+            | Aggregate::Last
+            | Aggregate::Values => None,
         }
     }
 
@@ -119,6 +142,7 @@ impl Measure {
             Aggregate::Distinct => return None,
             Aggregate::Share => Aggregate::Count,
             Aggregate::Avg => Aggregate::Sum,
+            Aggregate::Stddev(_) | Aggregate::Variance(_) => Aggregate::Stddev(false),
             Aggregate::Quantile(_) => Aggregate::Quantile(0.0),
             other => other,
         };
@@ -157,23 +181,37 @@ impl States {
     ) -> Value {
         let Some(wanted) = measure.state() else { return Value::Number(group.rows as f64, Unit::Plain) };
         let (at, mut empty) = (self.0.iter().position(|state| *state == wanted), State::default());
-        let State { counts, summary, edge } = at.and_then(|at| group.states.get_mut(at)).unwrap_or(&mut empty);
+        let State { counts, summary, edge, listed } = at.and_then(|at| group.states.get_mut(at)).unwrap_or(&mut empty);
+        if measure.aggregate == Aggregate::Values {
+            tally.unread += u64::from(listed.as_deref().is_some_and(Listed::is_cut));
+            return listed.as_deref().map_or(Value::Empty, Listed::to_value);
+        }
         let numbers: u64 = counts[..OTHERS].iter().sum();
         let (read, summary) = (numbers.max(counts[OTHERS]), summary.as_mut().filter(|_| numbers >= counts[OTHERS]));
         tally.by_unit.iter_mut().zip(&*counts).for_each(|(all, count)| *all += count);
         (tally.read, tally.unread) = (tally.read + read, tally.unread + group.rows.saturating_sub(read));
         let found = Unit::ALL.into_iter().find(|unit| counts[*unit as usize] > 0);
+        let unit = measure.unit.or(found).unwrap_or(Unit::Plain);
+        let variance = |moments: &Moments, is_sample: bool| match is_sample {
+            true => moments.variance() * moments.count as f64 / (moments.count as f64 - 1.0),
+            false => moments.variance(),
+        };
         let number = match (measure.aggregate, summary) {
             (Aggregate::Count, _) => return Value::Number(read as f64, Unit::Plain),
             (Aggregate::Share, _) => return Value::of_number(read as f64 / group.rows as f64, Unit::Share),
             (Aggregate::Avg, Some(Summary::Sum { count, sum })) => sum.mean(*count),
             (_, Some(Summary::Sum { sum, .. })) => sum.value(),
-            (_, Some(Summary::Moments(moments))) => moments.variance().sqrt(),
+            (Aggregate::Stddev(is_sample), Some(Summary::Moments(moments))) => variance(moments, is_sample).sqrt(),
+            (Aggregate::Variance(is_sample), Some(Summary::Moments(moments))) => {
+                let divisor = measure.scale.filter(|_| unit == Unit::Seconds).map_or(1.0, |scale| scale * scale);
+                return Value::of_number(variance(moments, is_sample) / divisor, Unit::Plain);
+            }
             (_, Some(Summary::Least(number) | Summary::Greatest(number))) => *number,
             (Aggregate::Quantile(quantile), Some(Summary::Distribution(samples))) => samples.quantile(quantile, focus),
             _ => return edge.as_ref().map_or(Value::Empty, |edge| edge.value.clone()),
         };
-        Value::of_number(number, measure.unit.or(found).unwrap_or(Unit::Plain))
+        let rounded = Value::of_number(number, unit);
+        edge.as_ref().filter(|edge| edge.value.typed(None) == rounded).map_or(rounded, |edge| edge.value.clone())
     }
 }
 
@@ -190,6 +228,7 @@ impl Tally {
 impl State {
     fn add(&mut self, measure: &Measure, batch: &Batch<'_>) {
         let is_last = matches!(measure.aggregate, Aggregate::Max | Aggregate::Last);
+        let is_extreme = matches!(measure.aggregate, Aggregate::Min | Aggregate::Max);
         let own_time = batch.times.map(|(slot, times)| (slot, Value::Time(times[usize::from(is_last)])));
         let value_of = |slot: Option<Slot>| match (slot, &own_time) {
             (Some(slot), Some((of_time, time))) if slot == *of_time => time,
@@ -199,15 +238,27 @@ impl State {
         let time = match (measure.aggregate, measure.op()) {
             _ if value.is_empty() => return,
             (Aggregate::Count, _) => return self.counts[OTHERS] += batch.count,
-            (_, None) => value_of(measure.time).typed(),
-            (aggregate, Some(op)) => match value.typed() {
-                Value::Number(number, unit) => return self.add_numbers((measure, op), (number, unit), batch),
-                time if matches!(aggregate, Aggregate::Min | Aggregate::Max) => time,
+            (Aggregate::Values, _) => return self.listed.get_or_insert_default().add(&value.text()),
+            (_, None) => value_of(measure.time).typed(None),
+            (_, Some(op)) => match value.typed(measure.dimension) {
+                Value::Number(number, unit) => {
+                    if is_extreme && value.is_long() {
+                        // Any time replaces it.
+                        let time = Timestamp::from_nanos(if is_last { i64::MIN } else { i64::MAX });
+                        self.offer(is_last, time, value);
+                    }
+                    return self.add_numbers((measure, op), (number, unit), batch);
+                }
+                time if is_extreme => time,
                 _ => return,
             },
         };
         let Value::Time(time) = time else { return };
         self.counts[OTHERS] += batch.count;
+        self.offer(is_last, time, value);
+    }
+
+    fn offer(&mut self, is_last: bool, time: Timestamp, value: &Value) {
         if self.edge.as_ref().is_none_or(|edge| edge.yields_to(time, value)) {
             self.edge = Some(Box::new(Edge { is_last, time, value: value.clone() }));
         }
@@ -247,7 +298,7 @@ impl Edge {
     fn yields_to(&self, time: Timestamp, value: &Value) -> bool {
         let place = |value: &Value| {
             let mut bytes = Vec::new();
-            Order { slot: 0, is_descending: false, scale: None }.push(value, &mut bytes);
+            Order { slot: 0, is_descending: false, scale: None, dimension: None }.push(value, &mut bytes);
             bytes
         };
         let order = time.cmp(&self.time).then_with(|| place(value).cmp(&place(&self.value)));
@@ -255,17 +306,41 @@ impl Edge {
     }
 }
 
+impl Listed {
+    fn add(&mut self, text: &str) {
+        if self.texts.contains(text) || (self.is_cut() && self.texts.last().is_some_and(|last| **last < *text)) {
+            return;
+        }
+        self.bytes += text.len();
+        self.texts.insert(text.to_owned());
+        while self.texts.last().is_some_and(|last| exceeds(self.texts.len() - 1, self.bytes - last.len())) {
+            self.bytes -= self.texts.pop_last().map_or(0, |last| last.len());
+        }
+    }
+
+    fn is_cut(&self) -> bool {
+        exceeds(self.texts.len(), self.bytes)
+    }
+
+    fn to_value(&self) -> Value {
+        let shown = self.texts.iter().take(self.texts.len().saturating_sub(self.is_cut().into()));
+        Value::Text(serde_json::Value::from_iter(shown.cloned()).to_string())
+    }
+}
+
+fn exceeds(count: usize, bytes: usize) -> bool {
+    count > LISTED_MAX || bytes > LISTED_BYTES_MAX
+}
+
 impl Measures {
     pub(crate) fn merge(&mut self, other: Self) {
         self.rows = self.rows.saturating_add(other.rows);
         self.states.resize_with(self.states.len().max(other.states.len()), State::default);
-        for (own, State { counts, summary, edge }) in self.states.iter_mut().zip(other.states) {
+        for (own, State { counts, summary, edge, listed }) in self.states.iter_mut().zip(other.states) {
             own.counts.iter_mut().zip(counts).for_each(|(own, more)| *own = own.saturating_add(more));
             crate::groups::Value::merge(&mut own.summary, summary);
-            let is_better = |edge: &Edge| own.edge.as_ref().is_none_or(|own| own.yields_to(edge.time, &edge.value));
-            if edge.as_deref().is_some_and(is_better) {
-                own.edge = edge;
-            }
+            edge.iter().for_each(|edge| own.offer(edge.is_last, edge.time, &edge.value));
+            listed.iter().flat_map(|it| &it.texts).for_each(|text| own.listed.get_or_insert_default().add(text));
         }
     }
 
@@ -301,12 +376,19 @@ impl Measures {
         let of_edge =
             |edge: &Edge| size_of::<Edge>() + if let Value::Text(text) = &edge.value { text.len() } else { 0 };
         let of_state = |state: &State| {
-            state.summary.as_ref().map_or(0, Summary::heap_bytes) + state.edge.as_deref().map_or(0, of_edge)
+            let listed = state.listed.as_ref().map_or(0, |it| it.bytes + it.texts.len().max(8) * TEXT_BYTES);
+            state.summary.as_ref().map_or(0, Summary::heap_bytes) + state.edge.as_deref().map_or(0, of_edge) + listed
         };
         size_of_val(&self.states[..]) + self.states.iter().map(of_state).sum::<usize>()
     }
 }
 
+/// Maximum texts that [`Aggregate::Values`] lists for a group.
+pub const LISTED_MAX: usize = 100;
+/// Maximum size of these texts.
+pub const LISTED_BYTES_MAX: usize = 64 << 10;
+/// Approximate memory of a listed text without its bytes.
+const TEXT_BYTES: usize = 48;
 /// The indexes in [`State::counts`] after those of the units.
 const ZEROS: usize = 4;
 const OTHERS: usize = 5;

@@ -141,7 +141,7 @@ impl Machine {
                 Some(Value::Number(_, unit)) => bin.of(value, *unit, &self.zone),
                 _ => bin.of(value, Unit::Seconds, &self.zone),
             },
-            (Function::Hour, value) if let Value::Time(time) = value.typed() => hour(time, &self.zone),
+            (Function::Hour, value) if let Value::Time(time) = value.typed(None) => hour(time, &self.zone),
             _ => function.of(values),
         })
     }

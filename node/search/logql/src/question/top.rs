@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Slot;
 use super::branch::Codec;
-use super::value::{Unit, Value};
+use super::value::{Dimension, Unit, Value};
 use crate::distribution::rank;
 
 /// A column to sort by. In both directions, numbers come before times, other texts, and empty cells.
@@ -21,6 +21,8 @@ pub struct Order {
     pub is_descending: bool,
     /// The seconds that a plain 1 means.
     pub scale: Option<f64>,
+    /// What the column measures.
+    pub dimension: Option<Dimension>,
 }
 
 /// The first different rows so far, and one more, which shows that there are others.
@@ -106,7 +108,7 @@ impl Order {
     /// Returns the class of a value and its place within it. All texts that are no quantities have the same.
     #[inline]
     fn head(&self, value: &Value) -> (u8, u64) {
-        let (class, number) = match value.typed() {
+        let (class, number) = match value.typed(self.dimension.or(Some(Dimension::Duration))) {
             Value::Number(number, Unit::Plain) => (0, rank(number * self.scale.unwrap_or(1.0))),
             Value::Number(number, _) => (0, rank(number)),
             Value::Time(time) => (1, time.as_nanos()),
@@ -121,6 +123,11 @@ impl Order {
         out.push(class);
         out.extend(number.to_be_bytes());
         let start = out.len();
+        if let Value::Text(text) = value
+            && let Some(integer) = Value::long_integer(text)
+        {
+            out.extend([0].into_iter().chain((integer ^ i128::MIN).to_be_bytes()));
+        }
         match value {
             // UTF-8 has no byte above 0xf4.
             Value::Text(text) => out.extend(text.bytes().map(|byte| byte + 1).chain([0])),

@@ -4,7 +4,7 @@ use logmesh_base::record::Labels;
 
 use super::{StreamEntry, push, write_list, write_object, write_string};
 use crate::pipeline::{KeyedValue, LineReader};
-use crate::{Unit, Value, unit_of_name};
+use crate::{Dimension, Unit, Value, unit_of_name};
 
 /// Appends the member `fields` of an entry.
 pub(super) fn write_fields(out: &mut String, reader: &mut LineReader, labels: &Labels, entry: &StreamEntry) {
@@ -41,7 +41,7 @@ fn write_field(out: &mut String, KeyedValue { key, name, value, is_list, .. }: &
 
 /// Returns the type of a value, unless it is text.
 fn type_of(name: &str, value: &str) -> Option<&'static str> {
-    Some(match Value::read(value)? {
+    Some(match Value::read_as(value, value.ends_with('m').then(|| Dimension::of_name(name)).flatten())? {
         Value::Empty | Value::Text(_) => return None,
         Value::Time(_) => "time",
         Value::Number(_, Unit::Plain) if unit_of_name(name).is_some() => "duration",

@@ -6,7 +6,7 @@ use std::time::Duration;
 use logmesh_analysis::question::Question;
 use logmesh_analysis::words::{all_streams, field_label, is_meant_as_logql};
 use logmesh_api::alerts::groups::RuleSpec;
-use logmesh_api::question::{Column, ColumnType, Table, cell_text};
+use logmesh_api::question::{Column, ColumnType, Table, cell_number, cell_text};
 use logmesh_logql::{Expr, LogExpr, MetricExpr, RangeAggregation, RangeOp, RegexAllowance};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_query::{Asking, QueryError, QueryService, Scope};
@@ -184,7 +184,7 @@ fn label(column: &str) -> String {
 /// Returns the number in a cell. A time gives its seconds since the epoch.
 fn number(cell: &Value) -> f64 {
     let time = || Some(cell.as_str()?.parse::<jiff::Timestamp>().ok()?.as_duration().as_secs_f64());
-    cell.as_f64().or_else(time).unwrap_or(f64::NAN)
+    cell_number(cell).or_else(time).unwrap_or(f64::NAN)
 }
 
 /// The first line of the `expr` that Loki's clients get in place of a question.

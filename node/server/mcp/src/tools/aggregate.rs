@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use logmesh_analysis::question::{self, is_question};
 use logmesh_analysis::words::{TEXT_BYTES_MAX, is_meant_as_logql, quote};
-use logmesh_api::question::{Column, QUESTION_PATH, Table, cell_text};
+use logmesh_api::question::{Column, QUESTION_PATH, Table, cell_number, cell_text};
 use logmesh_base::time::Timestamp;
 use logmesh_logql::{Expr, parse_request};
 use schemars::JsonSchema;
@@ -197,7 +197,7 @@ impl Aggregate {
     /// Returns the group of a row, unless it has no value.
     fn group(&self, row: &[Value]) -> Option<Group> {
         let labels = self.by.iter().cloned().zip(row.iter().map(cell_text)).collect();
-        Some(Group { labels, values: vec![(Timestamp::default(), row.last()?.as_f64()?)] })
+        Some(Group { labels, values: vec![(Timestamp::default(), cell_number(row.last()?)?)] })
     }
 
     /// Returns stages that keep the lines of these groups, and perhaps of a few others. In a search, `service` and `level` would
@@ -236,7 +236,7 @@ fn add_steps(call: &mut Call, groups: &mut [Group], table: Table) -> Result<(), 
     for row in &table.rows {
         let [cells @ .., bin, value] = &row[..] else { continue };
         let labels = Labels::from_iter(table.columns.iter().map(|it| it.name.clone()).zip(cells.iter().map(cell_text)));
-        if let Some((group, value)) = groups.iter_mut().find(|group| group.labels == labels).zip(value.as_f64()) {
+        if let Some((group, value)) = groups.iter_mut().find(|group| group.labels == labels).zip(cell_number(value)) {
             group.values.push((read_time("a bin", &cell_text(bin))?, value));
         }
     }

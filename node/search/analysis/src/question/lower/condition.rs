@@ -2,12 +2,12 @@
 
 use logmesh_base::record::DETECTED_LEVEL;
 use logmesh_logql::question::{Function, Input, Slot, Step};
-use logmesh_logql::{LineFilter, LineOp, LinePattern, Quantity, Stage};
+use logmesh_logql::{LineFilter, LineOp, LinePattern, Stage};
 
 use super::super::Mistake;
 use super::super::expression::quantity;
 use super::super::syntax::{Expression, SET_MARK};
-use super::{Column, Lowering, SERVICE_NAME};
+use super::{Column, Lowering, SERVICE_NAME, beside};
 use crate::words::{Node, Term, Test, Value, filter};
 
 impl Lowering<'_> {
@@ -49,16 +49,24 @@ impl Lowering<'_> {
             Test::Text(_) | Test::Wildcard(_) | Test::Item(..) => None,
         };
         let (mut fields, mut slots) = (Vec::from_iter(tests.iter().filter_map(field)), Vec::new());
-        // A search also has a duration as a plain number, in the unit that the name tells.
-        if fields.iter().any(|(_, value)| matches!(value, Value::Compare(_, Quantity::Duration(_)))) {
-            fields.retain(|(_, value)| matches!(value, Value::Compare(_, Quantity::Duration(_))));
+        // A search has a limit in several forms, of which the typed one is the last.
+        if let Some((_, typed @ Value::Compare(..))) = fields.last().cloned() {
+            fields.retain(|(_, value)| *value == typed || !matches!(value, Value::Compare(..)));
+        }
+        if let [(key, set @ Value::Exact(text))] = &fields[..]
+            && key == "service"
+            && text.starts_with(SET_MARK)
+        {
+            fields.push((SERVICE_NAME.to_owned(), set.clone()));
         }
         let has_service_name = fields.iter().any(|(key, _)| key == SERVICE_NAME);
         for (key, value) in &fields {
             let is_own = |name: &str| self.plan.columns.iter().any(|column| column.name == name);
             let column = match key.as_str() {
                 DETECTED_LEVEL if is_own("level") && !is_own(key) => self.column("level")?,
-                SERVICE_NAME if is_own("service") && !is_own(key) => self.column("service")?,
+                SERVICE_NAME if (is_own("service") || fields[0].0 == "service") && !is_own(key) => {
+                    self.column("service")?
+                }
                 "service" if has_service_name && self.plan.is_open && !is_own(key) => {
                     Some(Column::new(key, self.field(key)?))
                 }
@@ -80,8 +88,9 @@ impl Lowering<'_> {
             Value::Present => Ok(column.slot),
             Value::Compare(..) if self.is_time(&column.name) => Err(self.mistake(self.at, super::LIMITS)),
             Value::Compare(op, limit) => {
-                let limit = Column::new("", self.call(Function::Constant(quantity(*limit)), Vec::new())?);
-                let sides = self.alike(column, &limit)?;
+                let limit = Column::new("", self.constant(beside(quantity(*limit), column.dimension))?);
+                let slot = self.quantity(column)?;
+                let sides = self.alike(&Column { slot, ..column.clone() }, &limit)?;
                 self.call(Function::Compare(*op), sides)
             }
             Value::Exact(text)

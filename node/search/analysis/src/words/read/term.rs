@@ -134,8 +134,7 @@ fn comparison(key: &str, op: CompareOp, limit: &str) -> Option<Vec<Test>> {
     if let Some(level) = value::level(&Value::Like(vec![limit.to_owned()])).filter(|_| is_level) {
         return Some(vec![value::levels(op, level)]);
     }
-    let values = value::quantities(key, limit)?.into_iter().map(|limit| Value::Compare(op, limit));
-    Some(values.flat_map(|value| tests(key, &value)).collect())
+    Some(value::comparisons(key, op, limit)?.iter().flat_map(|value| tests(key, value)).collect())
 }
 
 /// Returns a test for each field that a key can mean. Datadog writes `@` before each key, and a dot can be part of a key.

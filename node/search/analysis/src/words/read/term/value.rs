@@ -4,7 +4,8 @@ use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use logmesh_base::record::DETECTED_LEVEL;
-use logmesh_logql::{CompareOp, Quantity, parse_quantity, unit_of_name};
+use logmesh_logql::{CompareOp, Dimension, Quantity, parse_quantity, unit_of_name};
+use logmesh_template::units::Nanoseconds;
 use regex::Regex;
 
 use super::super::super::{Test, Value, escape};
@@ -70,12 +71,43 @@ pub(super) fn range(text: &str) -> Option<(Vec<(CompareOp, &str)>, &str)> {
     is_range.then(|| (limits, &text[whole.len()..]))
 }
 
-/// Returns the forms of a limit. A duration is also a plain number, if the key tells the unit.
-pub(super) fn quantities(key: &str, written: &str) -> Option<Vec<Quantity>> {
+/// Returns the values that pass a comparison. The key can tell another form of the limit, which precedes the typed one.
+pub(super) fn comparisons(key: &str, op: CompareOp, written: &str) -> Option<Vec<Value>> {
     let limit = parse_quantity(written)?;
-    let Quantity::Duration(span) = limit else { return Some(vec![limit]) };
-    let plain = unit_of_name(key).map(|seconds| Quantity::Number(span.0 as f64 / (seconds * 1e9).round()));
-    Some(plain.into_iter().chain([limit]).collect())
+    if let Some(integer) = logmesh_logql::Value::long_integer(written) {
+        return Some(beyond(op, integer));
+    }
+    let is_cores = Dimension::of_name(key) == Some(Dimension::Cores);
+    let other = match limit {
+        Quantity::Duration(span) if is_cores && written.ends_with('m') => {
+            Some(Quantity::Number(span.0 as f64 / CORE_NANOS))
+        }
+        Quantity::Duration(span) => {
+            unit_of_name(key).map(|seconds| Quantity::Number(span.0 as f64 / (seconds * 1e9).round()))
+        }
+        Quantity::Number(cores) if is_cores => {
+            Some(Quantity::Duration(Nanoseconds((cores * CORE_NANOS).round() as i64)))
+        }
+        Quantity::Number(_) | Quantity::Bytes(_) => None,
+    };
+    Some(other.into_iter().chain([limit]).map(|limit| Value::Compare(op, limit)).collect())
+}
+
+/// Returns the values that pass a comparison with a long integer. LogQL rounds both sides, so a pattern finds the near ones.
+fn beyond(op: CompareOp, limit: i128) -> Vec<Value> {
+    let is_greater = matches!(op, CompareOp::Greater | CompareOp::GreaterOrEqual);
+    let strict = if is_greater { CompareOp::Greater } else { CompareOp::Less };
+    let (digits, grows) = (limit.unsigned_abs().to_string(), is_greater == (limit > 0));
+    let mut near = vec![format!("[0-9]{{{}}}", if grows { digits.len() + 1 } else { digits.len() - 1 })];
+    near.extend((op != strict).then(|| digits.clone()));
+    for (at, digit) in digits.char_indices() {
+        let others = String::from_iter(('0'..='9').filter(|other| *other != digit && (*other > digit) == grows));
+        near.extend(
+            (!others.is_empty()).then(|| format!("{}[{others}][0-9]{{{}}}", &digits[..at], digits.len() - at - 1)),
+        );
+    }
+    let pattern = format!("{}(?:{})", if limit < 0 { "-" } else { "" }, near.join("|"));
+    vec![Value::Pattern(pattern), Value::Compare(strict, Quantity::Number(limit as f64))]
 }
 
 /// Returns the place in [`LEVELS`] of the detected level that a value names.
@@ -105,5 +137,7 @@ pub(super) fn levels(op: CompareOp, place: usize) -> Test {
     Test::Field(DETECTED_LEVEL.to_owned(), Value::Pattern(levels.join("|")))
 }
 
+/// The duration that LogQL reads for one core, which is `1000m`.
+const CORE_NANOS: f64 = 6e13;
 /// The detected levels, in ascending order after the first.
 const LEVELS: [&str; 8] = ["unknown", "trace", "debug", "info", "warn", "error", "critical", "fatal"];
