@@ -115,13 +115,13 @@ fn first_rows(head: &str, separator: u8) -> Vec<(usize, StringRecord)> {
     records(head, separator).take(HEAD_ROWS).filter(|(_, record)| record.as_slice() != END).collect()
 }
 
-/// Returns the separator that gives the most rows the same width.
+/// Returns the separator that gives all rows the same width, or else the most.
 fn likely_separator(head: &str) -> Option<u8> {
     let regularity = |separator: u8| {
         let mut widths = Vec::from_iter(first_rows(head, separator).iter().map(|(_, record)| record.len()));
         widths.sort_unstable();
         let usual = widths.chunk_by(PartialEq::eq).max_by_key(|alike| alike.len())?;
-        (usual[0] > 1).then_some((usual.len(), separator))
+        (usual[0] > 1).then_some(((usual.len() == widths.len(), usual.len()), separator))
     };
     Some(SEPARATORS.into_iter().filter_map(regularity).max_by_key(|(count, _)| *count)?.1)
 }

@@ -15,6 +15,7 @@ fn files_are_read_as_spreadsheets_save_them() {
         ("a,b\n=\"007\",'s-Hertogenbosch\n=1+1,'-5", "a,b\n007,''s-Hertogenbosch\n'=1+1,'-5\n", ""),
         ("a,b\n#ops,1\nTotal,2\na b\n", "a,b\n#ops,1\nTotal,2\na b,\n", ""),
         ("a\n", "a\n", ""),
+        ("a,b\nx,\";\n;\"\n", "a,b\nx,\";\n;\"\n", ""),
         ("Owners,\n\na,b\nx,1\ny,2\n", "a,b\nx,1\ny,2\n", "line 3 is read as the header"),
         ("# a list\nnetwork\n10.0.0.0/8\n", "network\n10.0.0.0/8\n", "line 2 is read as the header"),
         (",a,b\n0,x,1\n1,y,2\n", "a,b\nx,1\ny,2\n", "columns without a name"),
