@@ -20,6 +20,7 @@ use logmesh_protocol::query::Completeness;
 use logmesh_protocol::record::DETECTED_LEVEL;
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::limits::Limit;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::completeness::combine;
@@ -55,8 +56,8 @@ struct Inquiry<'a> {
     scope: &'a Scope,
     asking: &'a Asking,
     notes: Vec<String>,
-    /// The combined completeness of the scans of the question and its subqueries.
-    completeness: Completeness,
+    /// The combined completeness of the scans of the question and its subqueries, and the gaps of those that have planned them.
+    completeness: Arc<Mutex<Completeness>>,
 }
 
 impl Asking {
@@ -84,8 +85,7 @@ impl QueryService {
         }
         let text = asking.text.clone();
         let question = self.run_blocking(move || Question::read(&text)).await?.map_err(QueryError::invalid)?;
-        let mut inquiry =
-            Inquiry { service: self, scope, asking, notes: Vec::new(), completeness: Completeness::default() };
+        let mut inquiry = Inquiry { service: self, scope, asking, notes: Vec::new(), completeness: Arc::default() };
         let answered = timeout(self.timeout, Box::pin(inquiry.answer(&question, None))).await;
         let (plan, Evaluated { result, admitted, .. }) = answered.map_err(|_| QueryError::TimedOut(self.timeout))??;
         let (Inquiry { notes, completeness, .. }, asking) = (inquiry, asking.clone());
@@ -93,7 +93,7 @@ impl QueryService {
             admitted.iter().try_for_each(|admitted| admitted.reserve_answer(table::size_bytes(&result)))?;
             Ok::<_, QueryError>(table::of(&plan, result, &asking, notes))
         });
-        Ok((table.await??, completeness))
+        Ok((table.await??, completeness.lock().clone()))
     }
 }
 
@@ -112,9 +112,7 @@ impl Inquiry<'_> {
         for (field, set) in &question.sets {
             sets.push(match set {
                 Set::Table(name) => tables[name].clone(),
-                Set::Values(values) => {
-                    Arc::new(Lookup::new(vec![String::new()], values.iter().map(|it| [it.as_str()])))
-                }
+                Set::Values(values) => Arc::new(set_of_texts(values)),
                 Set::Subquery(inner) => Arc::new(Box::pin(self.values(inner, field)).await?),
             });
         }
@@ -126,6 +124,8 @@ impl Inquiry<'_> {
         if plan.fields.iter().any(|key| key == SERVICE_NAME) {
             let unknown = Matcher { name: SERVICE_NAME.into(), op: MatchOp::Equal, value: "unknown_service".into() };
             context.has_unknown_services = self.within(log.clone()).has_streams(unknown).await?;
+        }
+        if context.has_unknown_services {
             plan = question.lower(&context).map_err(QueryError::invalid)?;
         }
         if plan.program.tables.iter().map(|table| table.text_bytes()).sum::<usize>() > TABLES_BYTES_MAX {
@@ -141,7 +141,7 @@ impl Inquiry<'_> {
             plan.program = program;
             evaluated = Box::pin(self.run_from_edge(&mut plan, &with_lists(log, &lists))).await?;
         }
-        combine(&mut self.completeness, evaluated.completeness.clone());
+        combine(&mut self.completeness.lock(), evaluated.completeness.clone());
         Ok((plan, evaluated))
     }
 
@@ -175,8 +175,7 @@ impl Inquiry<'_> {
                 "the subquery for {field} has more than {VALUES_MAX} values; narrow it"
             )));
         }
-        let texts = Vec::from_iter(rows.iter().map(|row| row[0].text()));
-        Ok(Lookup::new(vec![String::new()], texts.iter().map(|text| [&**text])))
+        Ok(set_of_texts(&Vec::from_iter(rows.iter().map(|row| row[0].text()))))
     }
 
     /// Returns the query for the search of a question, and for its first filters.
@@ -224,13 +223,17 @@ impl Inquiry<'_> {
     }
 
     fn within(&self, log: LogExpr) -> WordSearch<'_> {
-        WordSearch::new(self.service, self.scope, log, self.asking.range)
+        WordSearch::new(self.service, self.scope, log, self.asking.range).reporting_to(&self.completeness)
+    }
+
+    fn limits_scanned_bytes(&self) -> bool {
+        self.service.limiter.readers(&self.scope.tenants).max(Limit::ScannedBytes) < u64::MAX
     }
 
     /// Runs a plan. If it wants the newest or oldest records, a short part of the range often has enough.
     async fn run_from_edge(&self, plan: &mut Lowered, log: &LogExpr) -> Result<Evaluated<Answered>, QueryError> {
         let (whole, columns) = (self.asking.range, Vec::from_iter(plan.columns.iter().map(|column| column.slot)));
-        let is_limited = self.service.limiter.readers(&self.scope.tenants).max(Limit::ScannedBytes) < u64::MAX;
+        let is_limited = self.limits_scanned_bytes();
         if let End::Top { order, .. } = &plan.program.phases[0].end
             && let Some(first) =
                 order.first().copied().filter(|first| plan.program.inputs.contains(&(first.slot, Input::Time)))
@@ -269,7 +272,7 @@ impl Inquiry<'_> {
             return Err(QueryError::invalid(off));
         }
         // Failed scans do not tell their bytes, so they would escape this limit.
-        let may_focus = self.service.limiter.readers(&self.scope.tenants).max(Limit::ScannedBytes) == u64::MAX;
+        let may_focus = !self.limits_scanned_bytes();
         let (mut focus, mut refusal): (Option<Arc<Focus>>, _) = (None, None);
         for _ in 0..FOCUSED_SCANS_MAX as usize + program.phases.len() {
             let (plan, count) = plan_of(program, &log)?;
@@ -319,6 +322,10 @@ impl Inquiry<'_> {
             .await?
             .doubting(discarded))
     }
+}
+
+fn set_of_texts(texts: &[impl AsRef<str>]) -> Lookup {
+    Lookup::new(vec![String::new()], texts.iter().map(|text| [text.as_ref()]))
 }
 
 /// Returns a filter for the values of a column, by which the index can skip blocks, if they are few.

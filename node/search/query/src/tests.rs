@@ -55,6 +55,36 @@ async fn answers_name_a_node_that_is_away() {
 }
 
 #[tokio::test]
+async fn a_question_is_incomplete_if_a_node_was_away_while_it_was_planned() {
+    let (node, away, scope) = (Node::start(&[]).await, NodeId::from_bytes([9; 32]), scope());
+    for text in [r#"{app="a"} | stats count() by app"#, r#"{app="a"} | where app:a | stats count()"#] {
+        let (asking, before) = (Asking::new(text, TimeRange { start: at(0), end: at(LINES) }), node.counted().1);
+        let mut asked = Box::pin(node.service.ask(&scope, &asking));
+        node.see(away, false);
+        let answered = std::future::poll_fn(|context| {
+            if node.counted().1 > before {
+                node.seen.send_replace(Arc::default());
+            }
+            asked.as_mut().poll(context)
+        });
+        let (_, completeness) = answered.await.unwrap();
+        assert_eq!((completeness.complete, completeness.missing.len()), (false, 1), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_word_selects_no_streams_while_a_node_is_away() {
+    let (node, scope, range) = (Node::start(&[]).await, scope(), TimeRange { start: at(0), end: at(LINES) });
+    let logmesh_logql::Expr::Log(log) = parse(ERRORS).unwrap() else { panic!() };
+    let translate =
+        async || WordSearch::new(&node.service, &scope, log.clone(), range).translate("job:j").await.unwrap().query;
+    assert!(!translate().await.contains("| fields"));
+    // Its lines may have this name as a field.
+    node.see(NodeId::from_bytes([9; 32]), false);
+    assert!(translate().await.contains("| fields"));
+}
+
+#[tokio::test]
 async fn an_incomplete_recount_keeps_the_size_and_warns() {
     let node = Node::start(&[]).await;
     let set = LineSet { query: ERRORS.to_owned(), range: TimeRange { start: at(0), end: at(LINES) } };
@@ -276,7 +306,9 @@ fn filled_store(directory: &TempDir, segment: SegmentId) -> Store {
     let store = Store::open(&directory.path().join("store"), settings).unwrap().0;
     for (seq, seconds) in (0..).zip([0..LINES / 2, LINES / 2..LINES]) {
         let mut writer = ChunkWriter::new();
-        let stream = writer.stream(&Labels::new([("app".to_owned(), "a".to_owned())]).to_bytes());
+        let stream = writer.stream(
+            &Labels::new([("app", "a"), ("job", "j")].map(|(name, value)| (name.into(), value.into()))).to_bytes(),
+        );
         for second in seconds {
             let line = format!("{} {second}", if second % 10 == 0 { "error" } else { "info" });
             writer.push(stream, at(second), &[], &line);

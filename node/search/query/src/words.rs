@@ -3,6 +3,7 @@
 mod why;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -20,6 +21,7 @@ use logmesh_protocol::query::Completeness;
 use logmesh_protocol::reading::MESSAGES;
 use logmesh_protocol::record::DETECTED_LEVEL;
 use logmesh_protocol::time::TimeRange;
+use parking_lot::Mutex;
 
 use super::completeness::combine;
 use super::error::QueryError;
@@ -51,6 +53,8 @@ pub struct WordSearch<'a> {
     notes: Vec<String>,
     /// The completeness of all queries so far.
     completeness: Completeness,
+    /// Receives that of each query which has missed records.
+    gaps: Arc<Mutex<Completeness>>,
 }
 
 impl<'a> WordSearch<'a> {
@@ -71,6 +75,7 @@ impl<'a> WordSearch<'a> {
             saved: saved.into_iter().map(|(_, capture)| capture).collect(),
             notes: Vec::new(),
             completeness: Completeness::default(),
+            gaps: Arc::default(),
         }
     }
 
@@ -83,6 +88,11 @@ impl<'a> WordSearch<'a> {
     /// Returns the search for a question, which may be kept.
     pub(super) fn asking(self, is_lasting: bool) -> Self {
         Self { is_lasting, ..self }
+    }
+
+    /// Returns the search that adds to `gaps` what its queries have missed. An answer that rests on them has these gaps, too.
+    pub(super) fn reporting_to(self, gaps: &Arc<Mutex<Completeness>>) -> Self {
+        Self { gaps: gaps.clone(), ..self }
     }
 
     /// Returns the search whose query also extracts these fields, so that the caller can group by them.
@@ -185,7 +195,7 @@ impl<'a> WordSearch<'a> {
         let computes =
             |stage: &Stage| !matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(_) | Stage::Fields(_));
         let is_stored = |name: &str| {
-            let labels = self.labels.as_ref().filter(|_| !self.is_lasting && !self.has_unknown_name);
+            let labels = self.labels.as_ref().filter(|_| self.sees_all_streams() && !self.has_unknown_name);
             let may_be_label = labels.is_none_or(|labels| labels.contains(name));
             !may_be_label && !name.starts_with(DETECTED_LEVEL) && !self.within.stages.iter().any(computes)
         };
@@ -294,7 +304,7 @@ impl<'a> WordSearch<'a> {
     async fn finds_together(&mut self, terms: &[&mut Term], clauses: &[Clause]) -> Result<bool, QueryError> {
         let each = terms.iter().flat_map(|term| Words::of(term.tests.clone()).clauses).collect();
         let are_demanded = clauses.iter().all(|clause| matches!(clause.node, Node::Term(_)));
-        Ok(terms.len() > 1 && are_demanded && self.finds(&Words::with(each)).await?)
+        Ok(terms.len() > 1 && are_demanded && self.finds_likely(&Words::with(each)).await?)
     }
 
     /// Adds other readings to the test of a field that finds nothing. It keeps its own, so that a saved query finds the lines
@@ -303,7 +313,7 @@ impl<'a> WordSearch<'a> {
         let value = term.tests.iter().find_map(Test::value).cloned();
         let is_exact = matches!(value, Some(Value::Exact(_) | Value::Present)) && term.others.is_empty();
         let is_saved = term.tests.iter().any(|test| matches!(test, Test::Field(name, _) if self.is_saved(name)));
-        if is_exact || is_saved || self.finds(&Words::of(term.tests.clone())).await? {
+        if is_exact || is_saved || self.finds_likely(&Words::of(term.tests.clone())).await? {
             return Ok(());
         }
         let mut found = Vec::new();
@@ -313,7 +323,7 @@ impl<'a> WordSearch<'a> {
             found.extend(self.has_line(query).await?.then(|| other.clone()));
         }
         let is_set = |test: &Test| matches!(test, Test::Label(..)) || is_level(test);
-        let mut is_known = term.tests.iter().any(is_set) || self.finds(&Words::of(term.presence())).await?;
+        let mut is_known = term.tests.iter().any(is_set) || self.finds_likely(&Words::of(term.presence())).await?;
         // With its value, the search for a known field can skip blocks.
         let tests = if is_known { term.tests.clone() } else { term.presence() };
         if let Some(test @ Test::Field(key, _)) = tests.iter().find(|test| test.value().is_some())
@@ -342,7 +352,7 @@ impl<'a> WordSearch<'a> {
     async fn add_spellings(&mut self, term: &mut Term, name: &str, test: &Test) -> Result<bool, QueryError> {
         let mut query = self.trial(test, Some(format!(r#"(?i){}_*"?\s*[:=]"#, last_word(name))))?;
         query.stages.retain(|stage| self.within.stages.contains(stage) || !matches!(stage, Stage::LabelFilter(_)));
-        let streams = self.lines(query, SAMPLE_LINES).await?;
+        let streams = self.lines(query, self.range, SAMPLE_LINES).await?;
         let parsed = streams.iter().flat_map(|stream| &stream.entries).flat_map(|entry| &entry.parsed);
         let mut names = BTreeSet::from_iter(parsed.map(|(other, _)| other).chain(self.labels.iter().flatten()));
         names.retain(|other| other.trim_start_matches('_').eq_ignore_ascii_case(name.trim_start_matches('_')));
@@ -421,11 +431,23 @@ impl<'a> WordSearch<'a> {
         let name = &label_of(key);
         let lacking = Matcher { name: name.clone(), op: MatchOp::Equal, value: String::new() };
         let is_promised = self.within.selector.matchers.iter().any(|it| it.name == *name && needs_label(it));
-        let is_seen = !self.is_lasting && self.labels.as_ref().is_some_and(|labels| labels.contains(name));
-        if is_promised || (is_seen && !self.has_streams(lacking).await?) {
+        let is_seen = self.sees_all_streams() && self.labels.as_ref().is_some_and(|labels| labels.contains(name));
+        if is_promised || (is_seen && !self.has_streams(lacking).await? && self.sees_all_streams()) {
             *test = Test::Label(name.clone(), value.clone());
         }
         Ok(())
+    }
+
+    /// Whether the queries so far have seen all streams that the translation will meet.
+    fn sees_all_streams(&self) -> bool {
+        !self.is_lasting && self.completeness.complete
+    }
+
+    fn note(&mut self, completeness: Completeness) {
+        if !completeness.complete {
+            combine(&mut self.gaps.lock(), completeness.clone());
+        }
+        combine(&mut self.completeness, completeness);
     }
 
     /// Returns the values of a label or the names of all labels, in the streams that also pass `matcher`.
@@ -435,7 +457,7 @@ impl<'a> WordSearch<'a> {
         let set = StreamSet { range: self.range, selectors: vec![selector.to_string()] };
         let (texts, completeness) =
             self.service.labels(self.scope, set, label.map(str::to_owned)).boxed().await?.into_parts();
-        combine(&mut self.completeness, completeness);
+        self.note(completeness);
         Ok(texts)
     }
 
@@ -444,14 +466,26 @@ impl<'a> WordSearch<'a> {
         self.has_line(self.query(words)?).await
     }
 
-    async fn has_line(&mut self, query: LogExpr) -> Result<bool, QueryError> {
-        Ok(!self.lines(query, 1).await?.is_empty())
+    /// Like [`Self::finds`], for a search that probably finds many lines. The newest ones spare it a plan for the whole range.
+    async fn finds_likely(&mut self, words: &Words) -> Result<bool, QueryError> {
+        let (query, start) = (self.query(words)?, self.range.end.saturating_sub(NEWEST));
+        let newest = (start.saturating_sub(NEWEST) > self.range.start).then_some(TimeRange { start, ..self.range });
+        for range in newest.into_iter().chain([self.range]) {
+            if !self.lines(query.clone(), range, 1).await?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
-    async fn lines(&mut self, query: LogExpr, limit: u32) -> Result<Vec<Stream>, QueryError> {
-        let params = QueryParams { limit, ..QueryParams::range(self.range.start, self.range.end, Duration::ZERO) };
+    async fn has_line(&mut self, query: LogExpr) -> Result<bool, QueryError> {
+        Ok(!self.lines(query, self.range, 1).await?.is_empty())
+    }
+
+    async fn lines(&mut self, query: LogExpr, range: TimeRange, limit: u32) -> Result<Vec<Stream>, QueryError> {
+        let params = QueryParams { limit, ..QueryParams::range(range.start, range.end, Duration::ZERO) };
         let (streams, completeness) = self.service.read_sample(self.scope, query, &params).boxed().await?;
-        combine(&mut self.completeness, completeness);
+        self.note(completeness);
         Ok(streams)
     }
 }
@@ -492,5 +526,7 @@ const SELECTORS_COST_MAX: usize = 8 << 20;
 const TRIES_MAX: usize = 12;
 /// Maximum fields that a client can ask for beside those of the words.
 const FIELDS_MAX: usize = 16;
+/// The end of the range, in which a likely line is sought first.
+const NEWEST: Duration = Duration::from_secs(15);
 /// Number of lines in which other spellings of a name are looked for.
 const SAMPLE_LINES: u32 = 8;

@@ -7,7 +7,6 @@ use logmesh_api::words::{Hint, Why};
 use logmesh_logql::{self as logql, CompareOp, Quantity, QueryParams, QueryResult, label_of};
 use logmesh_protocol::query::Completeness;
 
-use super::super::completeness::combine;
 use super::super::error::QueryError;
 use super::WordSearch;
 
@@ -131,7 +130,7 @@ impl WordSearch<'_> {
             logql::parse(&format!("sum(count_over_time({log}{drop} [{nanos}ns]))")).map_err(QueryError::invalid)?;
         let params = QueryParams::instant(self.range.end.saturating_sub(Duration::from_nanos(1)));
         let (result, completeness) = self.service.evaluate(self.scope, &expr, &params).await?;
-        combine(&mut self.completeness, completeness);
+        self.note(completeness);
         let QueryResult::Vector(samples) = result else { unreachable!("an instant sum returns a vector") };
         Ok(samples.first().map_or(0, |sample| sample.value as u64))
     }
