@@ -15,6 +15,7 @@ use logmesh_base::time::Timestamp;
 use super::{LeafRunner, Outcomes, line_of, lines_bytes, rows_of, rows_within};
 use crate::budget::Lease;
 use crate::error::EvalError;
+use crate::groups::KeyList;
 use crate::inflation::source_bytes;
 use crate::pipeline::{RowLabels, as_text};
 use crate::question::{Batch, Branch, Input, Machine, Slot, Top, Value};
@@ -29,6 +30,9 @@ pub(in super::super) struct Asked {
     grain: Option<i64>,
     /// For each input, whether only its number and unit are needed.
     is_sample: Vec<bool>,
+    /// For each input, whether it is a part of the key as it stands, and whether a measure reads it so.
+    is_key: Vec<bool>,
+    is_measured: Vec<bool>,
     time: Option<Slot>,
     top: Option<Top>,
     pub(in super::super) lease: Lease,
@@ -68,10 +72,13 @@ impl Asked {
     pub(super) fn new(branch: &Arc<Branch>) -> Self {
         let samples = Vec::from_iter(branch.fields().filter(|field| field.2).map(|field| (field.0, Vec::new())));
         let (lease, found, text, runs, previous, key) = Default::default();
+        let each = |has: &dyn Fn(Slot) -> bool| Vec::from_iter(branch.inputs.iter().map(|(slot, _)| has(*slot)));
         Self {
             machine: Machine::new(&branch.program),
             grain: branch.grain(),
-            is_sample: branch.inputs.iter().map(|(slot, _)| samples.iter().any(|it| it.0 == *slot)).collect(),
+            is_sample: each(&|slot| samples.iter().any(|it| it.0 == slot)),
+            is_key: each(&|slot| branch.codec.labels.iter().any(|it| it.0 == slot)),
+            is_measured: each(&|slot| branch.states.all().iter().any(|it| [it.of, it.time].contains(&Some(slot)))),
             time: branch.slot_of(&Input::Time),
             top: branch.top.as_ref().map(|(order, limit)| Top::new(order, *limit)),
             row: branch.program.empty_row(),
@@ -158,7 +165,8 @@ impl LeafRunner {
                 self.add_asked_stream(asked, (rows, stream), (&mut outcomes, &mut places))?;
             }
         }
-        (0..asked.runs.len()).try_for_each(|at| self.finish_run(asked, rows, &{ asked.runs[at] }))?;
+        let places = self.place_runs(asked, rows)?;
+        (0..asked.runs.len()).try_for_each(|at| self.finish_run(asked, rows, (&{ asked.runs[at] }, places.get(at))))?;
         match asked.top.as_ref().map_or(0, Top::size_bytes) {
             bytes @ ..=FIXED_KEYS_BYTES_MAX => asked.lease.charge(bytes),
             _ => Err(EvalError::TableBytesMax(FIXED_KEYS_BYTES_MAX as u64)),
@@ -208,7 +216,7 @@ impl LeafRunner {
             let codes = if has_keys && !is_single { asked.codes(rows, found, row) } else { (!is_single).then_some(0) };
             match codes.zip(until) {
                 Some((codes, until)) => places.add((found, until, codes), run, asked),
-                None => self.finish_run(asked, rows, &run)?,
+                None => self.finish_run(asked, rows, (&run, None))?,
             }
         }
         Ok(())
@@ -251,8 +259,32 @@ impl LeafRunner {
         Ok(Some(first as u32))
     }
 
-    /// Runs the steps for a run, and adds the resulting rows to their groups.
-    fn finish_run(&mut self, asked: &mut Asked, rows: &Rows, run: &Run) -> Result<(), EvalError> {
+    /// Returns the group of each run, if no step computes it. Among many groups, one search for all is faster, because the
+    /// processor waits for their memory at once.
+    fn place_runs(&mut self, asked: &mut Asked, rows: &Rows) -> Result<Vec<u32>, EvalError> {
+        let (mut keys, mut places) = (KeyList::default(), Vec::new());
+        if asked.top.is_some() || !asked.branch.steps.is_empty() {
+            return Ok(places);
+        }
+        let inputs = Vec::from_iter((0..asked.is_key.len()).filter(|at| asked.is_key[*at]));
+        for at in 0..asked.runs.len() {
+            inputs.iter().for_each(|input| asked.load(rows, &{ asked.runs[at] }, *input));
+            asked.branch.codec.encode(&asked.row, &mut asked.key);
+            keys.push(&asked.key);
+            if keys.size_bytes() >= PLACED_BYTES_MAX || at + 1 == asked.runs.len() {
+                self.series.place_all(&mut keys, &mut places)?;
+            }
+        }
+        Ok(places)
+    }
+
+    /// Runs the steps for a run, and adds the resulting rows to their groups. `place` is its group, if that is known.
+    fn finish_run(
+        &mut self,
+        asked: &mut Asked,
+        rows: &Rows,
+        (run, place): (&Run, Option<&u32>),
+    ) -> Result<(), EvalError> {
         let sorted_by = asked.top.as_ref().and_then(Top::first_slot);
         if let Some(at) = sorted_by.and_then(|first| asked.branch.inputs.iter().position(|(slot, _)| *slot == first)) {
             asked.load(rows, run, at);
@@ -261,7 +293,11 @@ impl LeafRunner {
             }
         }
         self.interrupt.check()?;
-        (0..asked.is_sample.len()).for_each(|at| asked.load(rows, run, at));
+        for at in 0..asked.is_sample.len() {
+            if place.is_none() || asked.is_measured[at] {
+                asked.load(rows, run, at);
+            }
+        }
         asked.gather(rows, run, &self.first_entries);
         let Asked { branch, machine, time, top, samples, row, key, .. } = asked;
         let (series, focus, count) = (&mut self.series, self.focus.as_deref(), run.count);
@@ -270,8 +306,13 @@ impl LeafRunner {
                 top.add(row, count);
                 return Ok(());
             }
-            branch.codec.encode(row, key);
-            let at = series.place_key(key)?;
+            let at = match place {
+                Some(at) => *at as usize,
+                None => {
+                    branch.codec.encode(row, key);
+                    series.place_key(key)?
+                }
+            };
             series.add(at, run.steps, count, 0);
             series.change_summary(at, run.steps, |summary| {
                 if let Summary::Measures(group) = summary.get_or_insert_with(|| Summary::Measures(Default::default())) {
@@ -302,3 +343,5 @@ impl Places {
 }
 
 const NO_ROW: u32 = u32::MAX;
+/// Size of the keys whose groups are found at once.
+const PLACED_BYTES_MAX: usize = 64 << 10;
