@@ -168,7 +168,7 @@ const STORE: Layers = &[
     (
         "encoding",
         "columns sort_rows block spans twins tally sections layout header escaped_rows batch notes row_order searchable old
-         value_counts ledger cuts slices id_stripes opened extent object",
+         rollups counts ledger cuts slices id_stripes opened extent object",
     ),
     (
         "caches",

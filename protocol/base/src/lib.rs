@@ -20,6 +20,7 @@ pub mod rows;
 pub mod segment;
 pub mod selection;
 pub mod seq_set;
+pub mod stencil;
 pub mod time;
 pub mod varint;
 

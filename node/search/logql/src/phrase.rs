@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use logmesh_base::escapes::is_plain;
 use logmesh_base::reading::Reading;
+use logmesh_base::stencil::{Letters, open_ends};
 use logmesh_template::regexes::{LineRegex, RegexError, line_regex};
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 
@@ -54,6 +55,12 @@ impl<'a> Phrase<'a> {
     pub fn escape(text: &str) -> String {
         let star = |is_needed: bool| if is_needed { "*" } else { "" };
         format!("{}{text}{}", star(text.starts_with('*')), star(text.ends_with('*')))
+    }
+
+    /// Returns the [open ends](open_ends) of the phrase, unless it has a character that also stands for letters of ASCII.
+    pub(crate) fn open_ends(&self) -> Option<Vec<Letters>> {
+        let ends = open_ends(self.text.as_bytes(), [self.is_open_before, self.is_open_after])?;
+        (!self.is_open_before && !self.is_open_after || !self.text.contains(FOLDED)).then_some(ends)
     }
 
     /// Returns the regular expression that finds the phrase, unless one of its [plain](is_plain) characters is escaped, or
@@ -145,6 +152,8 @@ fn cases(letter: char) -> String {
 
 /// Digits and Latin, Greek and Cyrillic letters. Scripts without spaces have no visible ends of words.
 const IN_WORD: &str = r"0-9A-Za-z\x{c0}-\x{24f}\x{370}-\x{52f}";
+/// The characters outside ASCII for which [`cases`] has letters of ASCII.
+const FOLDED: [char; 5] = ['ß', 'İ', 'ı', '\u{17f}', '\u{212a}'];
 /// The two hexadecimal digits of a character of ASCII that is not in [`IN_WORD`].
 const OTHER_ASCII: &str = "[0-2][[:xdigit:]]|3[a-fA-F]|[46]0|[57][b-fB-F]";
 /// The four digits of any further unit of UTF-16 that is not in [`IN_WORD`].

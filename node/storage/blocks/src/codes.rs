@@ -2,7 +2,6 @@
 //! which is called its code.
 
 use std::hash::{BuildHasher, RandomState};
-use std::ops::Range;
 
 use hashbrown::HashTable;
 
@@ -145,14 +144,6 @@ impl Coded {
     /// Returns the number of codes.
     pub(crate) fn len(&self) -> usize {
         self.ends.len()
-    }
-
-    /// Adds these rows to `counts`, which has a counter for each code.
-    pub(crate) fn count(&self, rows: Range<usize>, counts: &mut [u64]) {
-        match &self.of {
-            Some(codes) => codes[rows].iter().for_each(|code| counts[*code as usize] += 1),
-            None => counts[0] += rows.len() as u64,
-        }
     }
 
     /// Returns the value with this code.

@@ -1,8 +1,8 @@
-//! Value counts: how often each stream of a block has each value of a field. They exist for fields with few values, such as
-//! status codes. A query that counts lines by one such field does not read the block.
+//! Value counts: how often each cell of a block has each value of a field. They exist for fields with few values, such as
+//! status codes. A query that counts lines by one such field does not read the block. The caller divides the rows into cells.
 //!
 //! For each shape, the format has its kind, its skeleton and its columns. A column lists its values, each with pairs of a
-//! stream and a count. It is empty if it was not counted. All lists begin with their length in bytes.
+//! gap to the next cell and a count. It is empty if it was not counted. All lists begin with their length in bytes.
 //! A table has a list of paths instead of a skeleton (see [`table::counts`]).
 
 use std::collections::BTreeMap;
@@ -25,14 +25,14 @@ pub struct CountReader<'a> {
     /// The form of the excerpts by kind and skeleton. Most blocks have the same shapes.
     templates: BTreeMap<Vec<u8>, Option<Template>>,
     excerpt: Vec<u8>,
-    counts: Vec<StreamCount>,
+    counts: Vec<CellCount>,
 }
 
-/// A number of rows of one stream.
+/// A number of rows in one cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StreamCount {
-    /// The index of the stream in its block. The reader does not check it.
-    pub stream: usize,
+pub struct CellCount {
+    /// The number of the cell. The reader does not check it.
+    pub cell: usize,
     /// The number of rows.
     pub count: u32,
 }
@@ -44,8 +44,8 @@ impl<'a> CountReader<'a> {
     }
 
     /// Passes excerpts and their counts to `visit`. `bytes` is a result of [`Block::value_counts`]. Leaves out the rows whose
-    /// excerpts it cannot determine, so the caller must compare the sums with the sizes of the streams.
-    pub fn read(&mut self, mut bytes: &[u8], mut visit: impl FnMut(&[u8], &[StreamCount])) -> Result<(), BlockError> {
+    /// excerpts it cannot determine, so the caller must compare the sums with the sizes of the cells.
+    pub fn read(&mut self, mut bytes: &[u8], mut visit: impl FnMut(&[u8], &[CellCount])) -> Result<(), BlockError> {
         while !bytes.is_empty() {
             let (shape, columns) = (take_bytes(&mut bytes)?, take_bytes(&mut bytes)?);
             if !self.templates.contains_key(shape) {
@@ -105,29 +105,32 @@ fn needed_column<'b>(mut columns: &'b [u8], template: &Template) -> Result<&'b [
     Ok(&[])
 }
 
-fn decode_counts(mut input: &[u8], counts: &mut Vec<StreamCount>) -> Result<(), BlockError> {
+fn decode_counts(mut input: &[u8], counts: &mut Vec<CellCount>) -> Result<(), BlockError> {
     let take = |input: &mut &[u8]| u32::try_from(take_u64(input)?).map_err(|_| BlockError::Damaged);
+    let mut cell = 0;
     counts.clear();
     while !input.is_empty() {
-        counts.push(StreamCount { stream: take(&mut input)? as usize, count: take(&mut input)? });
+        cell += take(&mut input)? as usize;
+        counts.push(CellCount { cell, count: take(&mut input)? });
     }
     Ok(())
 }
 
 impl Block<'_> {
-    /// Returns the value counts of the selected rows. They are empty if they would be too large to save time.
-    pub fn value_counts(&self, rows: &RowSet) -> Result<Vec<u8>, BlockError> {
+    /// Returns the value counts of the selected rows, given the cell of each. They are empty if they would be too large to save
+    /// time.
+    pub fn value_counts(&self, rows: &RowSet, cells: &[u32]) -> Result<Vec<u8>, BlockError> {
         let (shapes, mut out) = (&self.directory.lines.shapes, Vec::new());
         let has_fields = |shape: &Shape| matches!(shape.kind, Kind::Json | Kind::Logfmt) || shape.table().is_some();
-        if !shapes.iter().any(has_fields) || self.stream_starts.len() > STREAMS_MAX {
+        if !shapes.iter().any(has_fields) || cells.iter().any(|cell| *cell >= CELLS_MAX) {
             return Ok(out);
         }
         let places = if shapes.len() > 1 { Some(self.places()?) } else { None };
         let bytes_max = BYTES_MAX.min(self.directory.text_len / TEXT_PER_BYTE_MIN);
         for (shape, members) in shapes.iter().zip(members(places, shapes.len(), rows)) {
+            let cells = &Vec::from_iter((0..members.rows.len(shape.row_count)).map(|at| cells[members.place(at)]));
             if let Some(table) = shape.table() {
-                let (ends, left) = (self.stream_ends(&members, rows), bytes_max - out.len());
-                let Some(parts) = table.value_counts(&self.frames, &members.rows, &ends, left)? else {
+                let Some(parts) = table.value_counts(&self.frames, &members.rows, cells, bytes_max - out.len())? else {
                     return Ok(Vec::new());
                 };
                 parts.iter().for_each(|part| put_bytes(&mut out, part));
@@ -136,7 +139,7 @@ impl Block<'_> {
             // Lines with rare structures are stored whole. Without them, the counts of most real logs would be incomplete.
             if has_fields(shape) || shape.kind == Kind::Whole {
                 put_bytes(&mut out, &[&[shape.kind as u8], &shape.skeleton[..]].concat());
-                put_bytes(&mut out, &self.count_columns(shape, &members, rows)?);
+                put_bytes(&mut out, &self.count_columns(shape, &members, cells)?);
             }
             if out.len() > bytes_max {
                 return Ok(Vec::new());
@@ -145,22 +148,15 @@ impl Block<'_> {
         Ok(out)
     }
 
-    /// Returns the end of each stream among the members of a shape.
-    fn stream_ends(&self, members: &Members, rows: &RowSet) -> Vec<usize> {
-        let ends = self.stream_starts.iter().skip(1).map(|start| *start as usize).chain([self.row_count]);
-        ends.map(|end| members.count_before(rows.places(&(0..end)).end)).collect()
-    }
-
     /// Returns the counts of a shape's columns. Stops when they exceed [`BYTES_MAX`].
-    fn count_columns(&self, shape: &Shape, members: &Members, rows: &RowSet) -> Result<Vec<u8>, BlockError> {
-        let ends = self.stream_ends(members, rows);
+    fn count_columns(&self, shape: &Shape, members: &Members, cells: &[u32]) -> Result<Vec<u8>, BlockError> {
         let values_max = if shape.kind == Kind::Whole { VALUES_MAX } else { values_max(shape.row_count) };
         let mut out = Vec::new();
         for column in &shape.columns {
             let is_candidate = shape.row_count <= SHORT_ROWS_MAX || column.has_few_values();
             let code = || column.code(&self.frames, (&members.rows, shape.row_count));
             let coded = is_candidate.then(code).transpose()?.filter(|coded| coded.len() <= values_max);
-            put_bytes(&mut out, &coded.and_then(|coded| count_values(&coded, &ends)).unwrap_or_default());
+            put_bytes(&mut out, &coded.and_then(|coded| count_values(&coded, cells)).unwrap_or_default());
             if out.len() > BYTES_MAX {
                 break;
             }
@@ -190,22 +186,24 @@ pub(crate) fn values_max(count: usize) -> usize {
     (count / 2).clamp(FEW_VALUES, VALUES_MAX)
 }
 
-/// Returns the counts of a column whose streams end at `ends`, or `None` if they are too large.
-pub(crate) fn count_values(coded: &Coded, ends: &[usize]) -> Option<Vec<u8>> {
-    let (mut lists, mut counts, mut start) = (vec![Vec::new(); coded.len()], vec![0; coded.len()], 0);
-    for (stream, end) in (0..).zip(ends) {
-        let rows = std::mem::replace(&mut start, *end)..*end;
-        if rows.is_empty() {
-            continue;
+/// Returns the counts of a column whose rows are in these cells, or `None` if they are too large.
+pub(crate) fn count_values(coded: &Coded, cells: &[u32]) -> Option<Vec<u8>> {
+    let width = cells.iter().max().map_or(1, |last| *last as usize + 1);
+    let mut counts = vec![0_u32; coded.len() * width];
+    match &coded.of {
+        Some(codes) => {
+            codes.iter().zip(cells).for_each(|(code, cell)| counts[*code as usize * width + *cell as usize] += 1)
         }
-        coded.count(rows, &mut counts);
-        for (list, count) in lists.iter_mut().zip(&mut counts).filter(|(_, count)| **count > 0) {
-            put_u64(list, stream);
-            put_u64(list, std::mem::take(count));
-        }
+        None => cells.iter().for_each(|cell| counts[*cell as usize] += 1),
     }
-    let mut out = Vec::new();
-    for (code, list) in (0..).zip(lists) {
+    let (mut out, mut list) = (Vec::new(), Vec::new());
+    for (code, counts) in (0..).zip(counts.chunks(width)) {
+        let mut before = 0;
+        list.clear();
+        for (cell, count) in (0..).zip(counts).filter(|(_, count)| **count > 0) {
+            put_u64(&mut list, cell - std::mem::replace(&mut before, cell));
+            put_u64(&mut list, u64::from(*count));
+        }
         put_bytes(&mut out, coded.value(code));
         put_bytes(&mut out, &list);
     }
@@ -217,13 +215,13 @@ const BYTES_MAX: usize = 24 << 10;
 /// Minimum bytes of lines for each byte of counts, so that small blocks grow little. A guess.
 const TEXT_PER_BYTE_MIN: usize = 32;
 /// Maximum size of a column's counts, so that one field does not displace the others.
-const COLUMN_BYTES_MAX: usize = 4 << 10;
+const COLUMN_BYTES_MAX: usize = 6 << 10;
 /// Maximum distinct values of a counted column.
 pub(crate) const VALUES_MAX: usize = 128;
 /// A column with more distinct values is counted only if they repeat. This leaves out ids and times.
 const FEW_VALUES: usize = 7;
-/// Maximum streams of a counted block. Each stream adds at least two bytes to a column.
-const STREAMS_MAX: usize = COLUMN_BYTES_MAX / 2;
+/// Maximum cells of a counted block. Each value needs a counter for each.
+const CELLS_MAX: u32 = 1 << 13;
 /// Maximum rows of a column that is examined regardless of its form. Short columns often have no dictionary.
 pub(crate) const SHORT_ROWS_MAX: usize = 320;
 /// Exclusive limit for the range of a counted column of numbers. Enough for HTTP status codes.

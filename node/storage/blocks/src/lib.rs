@@ -48,7 +48,7 @@ mod unwrap;
 mod writer;
 
 pub use block::{Block, Text};
-pub use counts::{CountReader, StreamCount};
+pub use counts::{CellCount, CountReader};
 pub use encode::{Encoded, Encoder};
 pub use error::{BlockError, Unreadable};
 pub use frames::Storage;

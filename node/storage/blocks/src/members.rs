@@ -59,11 +59,6 @@ impl Members {
         }
     }
 
-    /// Returns the number of members before a place among all selected rows.
-    pub(crate) fn count_before(&self, place: usize) -> usize {
-        self.places.as_ref().map_or(place, |places| places.partition_point(|other| (*other as usize) < place))
-    }
-
     /// Copies one value for each member to its place among all selected rows. If `all` is empty, the other rows get the
     /// value `missing`.
     pub(crate) fn assign<T: Copy>(&self, values: Vec<T>, all: &mut Vec<T>, missing: T) {

@@ -231,7 +231,7 @@ proptest! {
             let Ok(block) = open(&bytes, lines.len()) else { continue };
             for rows in [29, 3].map(|step| RowSet::All.filter(lines.len(), |row| row % step == 2)).into_iter().chain([RowSet::All]) {
                 let _ = block.timestamps_of(&rows);
-                let _ = (block.lines(&rows), block.metadata_of(&rows), block.value_counts(&rows));
+                let _ = (block.lines(&rows), block.metadata_of(&rows), block.value_counts(&rows, &vec![0; rows.len(block.row_count)]));
                 let _ = block.excerpts(&rows, &crate::table::tests::Query::new(false), &mut Default::default());
                 let _ = block.find(&Needle::new(&piece(&lines, at, at / 7, 9), false), rows);
             }

@@ -45,8 +45,6 @@ pub(crate) struct Listed {
     pub(crate) directories: Vec<Directory>,
     /// The parts of the index that searches have needed, as far as the cache had space.
     pub(crate) index: KeptIndex,
-    /// The value counts of the blocks, if a metric query has needed them and the cache had space.
-    pub(crate) value_counts: OnceLock<Bytes>,
     /// The decompressed directory of each block, if it is large, a query has needed it and the cache had space.
     pub(crate) block_directories: Box<[OnceLock<Box<[u8]>>]>,
     /// The result of [`pass_count`], which needs the sizes of the batches.
@@ -301,9 +299,9 @@ impl Listed {
         // Decoding leaves space for at least four of each, and small extents have one.
         filed.header.tenants.shrink_to_fit();
         filed.header.blocks.shrink_to_fit();
-        let (index, value_counts) = Default::default();
+        let index = KeptIndex::default();
         let block_directories = filed.header.blocks.iter().map(|_| OnceLock::new()).collect();
-        Ok(Self { filed, directories, index, value_counts, block_directories, passes, used: AtomicU32::new(seconds()) })
+        Ok(Self { filed, directories, index, block_directories, passes, used: AtomicU32::new(seconds()) })
     }
 
     /// Keeps the header in the cache for longer.
@@ -344,7 +342,6 @@ impl Listed {
             + self.filed.header.sections.size_bytes()
             + self.index.size_bytes()
             + self.block_directories_bytes()
-            + self.value_counts.get().map_or(0, Bytes::len)
             + self.filed.header.blocks.iter().map(block_bytes).sum::<usize>()
     }
 }

@@ -10,11 +10,12 @@ use logmesh_base::segment::{ExtentId, SegmentId};
 use rocksdb::WriteBatch;
 
 use crate::cores;
+use crate::counts::is_outdated;
 use crate::db::{Db, SETTING_VERSION};
 use crate::error::{ReadError, SealError, WriteError};
-use crate::extent::{HEADER_AT, Sealed, encode_checked};
+use crate::extent::{Filed, Sealed, decoder, encode_checked};
+use crate::header::Header;
 use crate::keys::{CONVERTED, Family};
-use crate::layout::Layout;
 use crate::seal::{Change, Expected, Priority, Source};
 
 impl Db {
@@ -28,6 +29,13 @@ impl Db {
             // Sound batches must be stored even if they exceed a limit of the present encoder.
             Some(encode_checked(self.block_bytes(), &sealed.header.id, batches, ledger).unwrap_or(sealed))
         })
+    }
+
+    /// Lets the background work convert a stored extent, if it lacks its counts.
+    pub(crate) fn note_outdated(&self, sealed: &Sealed) {
+        if is_outdated(&sealed.header, self.block_bytes()) {
+            self.unconverted.lock().note(sealed.header.id.segment);
+        }
     }
 
     /// Converts some stored extents of the newest segment that has any. Returns them, or `None` if no segment is due.
@@ -82,11 +90,24 @@ impl Db {
     }
 
     fn old_extents(&self, segment: &SegmentId) -> Result<Vec<ExtentId>, ReadError> {
-        let is_old = |value: &[u8]| Layout::of(value.get(HEADER_AT..).unwrap_or_default()).is_ok_and(Layout::is_old);
-        Ok(self.view().filed(segment)?.into_iter().filter(|(_, value)| is_old(value)).map(|(id, _)| id).collect())
+        let decoder = &mut decoder()?;
+        // The repair of a damaged header replaces its extent.
+        let is_old = |(id, value): &(ExtentId, _)| {
+            Filed::decode(*id, AsRef::<[u8]>::as_ref(value), decoder)
+                .is_ok_and(|it| is_outdated(&it.header, self.block_bytes()) && self.can_hold(&it.header))
+        };
+        Ok(self.view().filed(segment)?.into_iter().filter(is_old).map(|(id, _)| id).collect())
+    }
+
+    /// Whether an extent fits into the memory for a seal. A holder with more memory may have coalesced a larger one.
+    fn can_hold(&self, header: &Header) -> bool {
+        let bytes: u64 = header.blocks.iter().map(|block| u64::from(block.lines_bytes)).sum();
+        header.layout.is_old() || bytes <= self.settings.coalesced_bytes_max.max(SEALED_BYTES)
     }
 
     fn convert_extent(&self, id: ExtentId) -> Result<(), SealError> {
+        // It takes as much memory as coalescing.
+        let _turn = self.coalescing.first().map(|turn| turn.lock());
         // The view lasts until the write, so a purge waits for a copy of records that were erased in the meantime.
         let view = self.view();
         let (change, sealed) = cores::at_low_priority(|| {
@@ -104,6 +125,8 @@ impl Db {
     }
 }
 
+/// Size of the lines that any node can seal at once.
+const SEALED_BYTES: u64 = 16 << 20;
 /// Time after which one call begins no further extent.
 const STEP_MAX: Duration = Duration::from_millis(500);
 /// The pause of a segment after one of its extents could not be read or encoded.

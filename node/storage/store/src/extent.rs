@@ -8,6 +8,7 @@ use logmesh_base::segment::ExtentId;
 use crate::batch::check_streams;
 use crate::columns::{ColumnError, Decoder, Encoder};
 use crate::cores;
+use crate::counts::{CountsBuilder, CountsPlace, is_counted};
 use crate::cuts::{cuts, is_wide};
 use crate::error::{ReadError, SealError};
 use crate::header::{BlockEntry, Header, IndexSize, Outline, Part, TenantStreams};
@@ -22,7 +23,6 @@ use crate::slices;
 use crate::sort_rows::{Row, SortedRows, TenantRows};
 use crate::spans::spans_of;
 use crate::twins;
-use crate::value_counts::ValueCounts;
 
 /// An extent that the store holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,15 +61,19 @@ impl Sealed {
         let (mut blocks, mut entries, mut counts) = (Vec::new(), Vec::new(), Vec::new());
         let is_wide = |rows| is_wide(rows, block_bytes, id.from == 0);
         for (tenant, rows) in (0u32..).zip(&sorted.tenants) {
+            let mut counted =
+                is_counted(rows.rows.len(), block_bytes).then(|| CountsBuilder::new(rows, blocks.len())).flatten();
             for cut in cuts(rows, block_bytes, is_wide(rows)) {
                 let sorted: Vec<Row<'_>> = rows.order[cut].iter().map(|at| rows.rows[*at as usize]).collect();
                 let mut entry = entry_of(tenant, &sorted);
-                let block = searchable::encode(&sorted, &mut entry, &mut searchable)?;
-                counts.push(searchable::value_counts(&block, &entry)?);
+                let block = searchable::encode(&sorted, &mut entry, &mut searchable, |rows, entry, block| {
+                    counted.iter_mut().try_for_each(|counted| counted.add(rows, entry, block))
+                })?;
                 entries.push(BlockEntry { part: Part::of(&block), ..entry });
                 blocks.push(Bytes::from(block));
                 end_part(sorted.iter().map(|row| row.line.len() + row.metadata.len()).sum());
             }
+            counts.extend(counted.map(|counted| (tenant, counted)));
         }
         let mut sections = Sections::default();
         let tenants = Vec::from_iter(sorted.tenants.iter().map(streams_of));
@@ -77,11 +81,12 @@ impl Sealed {
         if sorted.tenants.iter().any(is_wide) {
             sections.insert(Tag::Slices, slices::encode(id, (&tenants, &entries), encoder, &mut index.bytes)?);
         }
-        sections.insert(Tag::Index, IndexSize::encode(&index));
-        let mut filters = index.bytes;
-        if entries.iter().map(BlockEntry::row_count).sum::<usize>() >= block_bytes / COUNTED_DIVISOR {
-            filters.extend(ValueCounts::encode(&counts, encoder)?);
+        if is_counted(entries.iter().map(BlockEntry::row_count).sum(), block_bytes) {
+            let places = counts.into_iter().map(|(tenant, counted)| counted.finish(tenant, encoder, &mut index.bytes));
+            sections.insert(Tag::Counts, CountsPlace::encode(&places.collect::<Result<Vec<_>, _>>()?));
         }
+        sections.insert(Tag::Index, IndexSize::encode(&index));
+        let filters = index.bytes;
         sections.insert(Tag::Notes, notes::encode(batches));
         let header = Header {
             id,
@@ -355,7 +360,3 @@ const VERSION: u8 = 1;
 
 /// Offset of the header in its database value, after version, home and generation.
 pub(crate) const HEADER_AT: usize = 1 + 1 + 8;
-
-/// An extent gets value counts if it has a row for this many bytes of a full block, so by default 1,024 rows. With fewer, they
-/// would take a twentieth of its space, and its columns are read almost as fast.
-const COUNTED_DIVISOR: usize = 4 << 10;

@@ -29,7 +29,7 @@ pub(crate) struct Header {
     /// The time of the latest record.
     pub(crate) last: i64,
     pub(crate) row_order: Part,
-    /// The index of all blocks, then their [`crate::value_counts`]. `None` in format 2.
+    /// The index of all blocks, then their slices and their [counts](crate::counts). `None` in format 2.
     pub(crate) filters: Option<Part>,
     /// The hash of the ids of all batches. The node that sealed the extent has rebuilt batches with these ids from it.
     /// `None` in format 2.
@@ -312,15 +312,14 @@ impl Header {
     }
 }
 
-/// The size of an index. The value counts follow it in their part.
+/// The size of the head of an index.
 #[derive(Clone, Copy)]
 pub(crate) struct IndexSize {
     pub(crate) head_bytes: usize,
-    pub(crate) bytes: usize,
 }
 
 impl IndexSize {
-    /// Returns the section of the header for an index.
+    /// Returns the section of the header for an index. Release 0.3.0 also needs its whole size.
     pub(crate) fn encode(index: &EncodedIndex) -> Vec<u8> {
         let mut out = Vec::new();
         [index.head_bytes, index.bytes.len()].into_iter().for_each(|size| put_u64(&mut out, size as u64));
@@ -330,7 +329,7 @@ impl IndexSize {
     /// Returns the size of the index of an extent, or `None` if it has none.
     pub(crate) fn of(header: &Header) -> Option<Self> {
         let input = &mut header.sections.get(Tag::Index)?;
-        Some(Self { head_bytes: take_u32(input).ok()? as usize, bytes: take_u32(input).ok()? as usize })
+        Some(Self { head_bytes: take_u32(input).ok()? as usize })
     }
 }
 

@@ -11,11 +11,13 @@ use std::sync::Arc;
 use logmesh_base::segment::ExtentId;
 use logmesh_base::varint::{put_bytes, put_u64, take_bytes};
 use logmesh_blocks::{ID_SET, Index, Indexed, Storage};
+use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Kept, Listed};
 use crate::columns::{take_count, take_u32};
+use crate::counts::CountsPlace;
 use crate::db::View;
-use crate::extent::{Filed, place_bytes, place_of};
+use crate::extent::{Filed, HEADER_AT, place_bytes, place_of};
 use crate::header::IndexSize;
 use crate::id_stripes::StripeReader;
 use crate::layout::Layout;
@@ -134,5 +136,26 @@ impl Indexed for DetachedIndex<'_> {
 
     fn has_label(&self, block: usize, name: &str, value: Option<&str>) -> bool {
         (self.has_label)(block, name, value)
+    }
+}
+
+/// The place of a tenant's [counts](crate::counts) in the database, with which a scan can do without the header.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct DetachedCounts {
+    extent: [u8; HEADER_AT],
+    /// The index and the size of the part with the filters.
+    filters: (usize, usize),
+    pub(crate) place: CountsPlace,
+}
+
+impl DetachedCounts {
+    /// Returns `None` if the tenant has no counts in this extent.
+    pub(crate) fn of(Filed { place, header, .. }: &Filed, tenant: usize) -> Option<Self> {
+        let filters = (header.blocks.len() + 1, header.filters?.stored_bytes as usize);
+        Some(Self { extent: place_bytes(place), filters, place: CountsPlace::of(header, tenant)? })
+    }
+
+    pub(crate) fn filters<'a>(&self, view: &'a View<'a>, id: ExtentId) -> Option<StoredPart<'a>> {
+        Some(StoredPart::at(view, place_of(id, &self.extent)?, Layout::Present, self.filters))
     }
 }

@@ -19,7 +19,7 @@ use crate::columns::{Encoder, take_u32};
 use crate::cores;
 use crate::db::View;
 use crate::extent::Filed;
-use crate::index::DetachedIndex;
+use crate::index::{DetachedCounts, DetachedIndex};
 use crate::keys::IndexPage;
 use crate::label_index::{hash_of, prefix_hashes};
 use crate::partial::Sliced;
@@ -106,6 +106,7 @@ struct Tenant {
     streams: Vec<Growing>,
     bins: Bins,
     sliced: Vec<(usize, Sliced)>,
+    counted: Vec<(usize, DetachedCounts)>,
     other_names: BTreeSet<String>,
     marks: Vec<u32>,
     rows: u64,
@@ -173,6 +174,7 @@ impl Builder<'_> {
             let numbers = Vec::from_iter(listed.streams.iter().map(|labels| tenant.number(labels, &mut bytes)));
             let sliced = Sliced::of(filed, at, &numbers).inspect(|sliced| bytes += sliced.size_bytes());
             tenant.sliced.extend(sliced.map(|sliced| (extent as usize, sliced)));
+            tenant.counted.extend(DetachedCounts::of(filed, at as usize).map(|counts| (extent as usize, counts)));
             let blocks = header.blocks.iter().enumerate().filter(|(_, block)| block.tenant == at);
             tenant.bins.blocks.push((extent, blocks.clone().count() as u32));
             for (place, block) in blocks {
@@ -228,7 +230,7 @@ fn count_rows(view: &View<'_>, filed: &Filed, at: usize) -> Option<(Tally, Vec<u
         metadata: &Vec::from_iter(metadata.distinct.iter().map(|metadata| &metadata[..])),
         metadata_at: &metadata.at,
     };
-    Tally::of(&rows, entry.stream_ranges(), &entry.repeated, entry.first)
+    Tally::of(&rows, entry.stream_ranges(), &entry.repeated, entry.first).map(|it| (it.tally, it.sizes))
 }
 
 impl Tenant {
@@ -283,8 +285,9 @@ impl Tenant {
         (0..).zip(&streams).for_each(|(rank, (labels, _))| ranks[self.numbers[*labels]] = rank);
         self.sliced.iter_mut().for_each(|(_, sliced)| sliced.renumber(&ranks));
         pages.add(IndexPage::Slices(tenant), &codec::encode(VERSION, &self.sliced))?;
+        pages.add(IndexPage::Counted(tenant), &codec::encode(VERSION, &self.counted))?;
         let names = pages.add_streams(tenant, &streams)?;
-        let are_few = names.len() <= COVERED_LABELS_MAX;
+        let are_few = names.len() <= crate::rollups::NAMES_MAX;
         let Rollups { kept, sums } = are_few.then(|| Rollups::of(&streams, &names)).flatten().unwrap_or_default();
         let describe = |name: &String| {
             let is_common =
@@ -414,5 +417,3 @@ const ROWS_MAX: u64 = u32::MAX as u64;
 const NAMES_MAX: usize = 1_024;
 /// Maximum listed values of a label. With more, a listing reads the streams.
 const VALUES_MAX: usize = 256;
-/// Maximum names of labels in a cover, which each query reads. A tenant with more has no rollups.
-const COVERED_LABELS_MAX: usize = 128;

@@ -98,6 +98,7 @@ pub(crate) enum IndexPage {
     Heads(u32),
     Sizes(u32, u32),
     Ids(u32),
+    Counted(u32),
 }
 
 /// Returns the key of a page. It has no text of users, because RocksDB copies keys into files that no purge rewrites.
@@ -114,6 +115,7 @@ pub(crate) fn index_key(period: Period, page: IndexPage) -> Vec<u8> {
         IndexPage::Heads(number) => (7, 0, number),
         IndexPage::Sizes(tenant, number) => (8, tenant, number),
         IndexPage::Ids(number) => (9, 0, number),
+        IndexPage::Counted(tenant) => (10, tenant, 0),
     };
     let mut start = index_bounds(period).0;
     *start.last_mut().expect("the bound ends with the first kind") += kind;
@@ -319,7 +321,7 @@ impl LedgerKey {
 pub(crate) const SUMMARIES: std::ops::Range<&[u8]> = b"summary/".as_slice()..b"summary0".as_slice();
 pub(crate) const SCATTERED: std::ops::Range<&[u8]> = b"scattered/".as_slice()..b"scattered0".as_slice();
 /// Exists once all segments were examined for old extents, and all of these are [converted](crate::convert).
-pub(crate) const CONVERTED: &[u8] = b"extents/converted";
+pub(crate) const CONVERTED: &[u8] = b"extents/counted";
 pub(crate) const COVERS: std::ops::Range<&[u8]> = b"cover/".as_slice()..b"cover0".as_slice();
 /// Added to the kind of a page in the index of a day.
 const DAY_KINDS: u8 = 0x80;

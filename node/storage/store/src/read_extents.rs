@@ -7,18 +7,15 @@ use logmesh_base::batch::id_of;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
-use logmesh_blocks::Storage;
 
-use crate::catalog::{Kept, Listed};
+use crate::counts::is_outdated;
 use crate::db::View;
 use crate::error::ReadError;
 use crate::extent::{Filed, Sealed, begin, decoder, travel_bytes};
-use crate::header::IndexSize;
 use crate::keys::{Family, LedgerKey, extent_key, segment_bounds};
 use crate::opened::Opened;
 use crate::pieces::StoredPart;
 use crate::row_order::RowOrder;
-use crate::value_counts::ValueCounts;
 
 /// An extent, and its header as stored in the database.
 pub(crate) type HeaderValue = (ExtentId, Box<[u8]>);
@@ -65,20 +62,6 @@ impl View<'_> {
             Err(ReadError::Damaged) => Ok(None),
             Err(error) => Err(error),
         }
-    }
-
-    /// Returns the value counts of an extent, or `None` if they are missing or damaged. A query then reads the blocks.
-    pub(crate) fn value_counts(&self, listed: &Listed) -> Option<ValueCounts> {
-        if let Some(raw) = listed.value_counts.get() {
-            return Some(ValueCounts(raw.clone()));
-        }
-        // Those of all blocks take longer to expand than a few blocks to read.
-        let header = Some(&listed.filed.header).filter(|header| !header.is_partial())?;
-        let part = StoredPart::new(self, &listed.filed, header.blocks.len() + 1);
-        let range = IndexSize::of(header)?.bytes..header.filters?.stored_bytes as usize;
-        let raw = ValueCounts::expand(&part.read(range).ok()?)?;
-        self.catalog().keep(Kept::Other, &listed.value_counts, &raw);
-        Some(ValueCounts(raw.into()))
     }
 
     /// Reads a whole extent and verifies its parts.
@@ -147,7 +130,7 @@ impl View<'_> {
     /// Reads the undamaged parts of an extent.
     pub(crate) fn open(&self, filed: Filed) -> Result<Opened, ReadError> {
         // The scrub thus finds the old extents that a salvage or another release has stored after the conversion.
-        if filed.header.layout.is_old() && self.foreign().is_none() {
+        if self.foreign().is_none() && is_outdated(&filed.header, self.db.block_bytes()) {
             self.db.unconverted.lock().note(filed.header.id.segment);
         }
         let decoder = &mut decoder()?;

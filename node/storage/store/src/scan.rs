@@ -7,6 +7,7 @@
 mod accepted;
 mod combine;
 mod compared;
+mod counted;
 mod details;
 mod distinct;
 mod filter;
@@ -52,6 +53,7 @@ use crate::error::ReadError;
 use crate::period::Period;
 pub use crate::scan::accepted::{AcceptedSink, Page, Portion, Unread};
 pub(crate) use crate::scan::accepted::{portions, scan_accepted};
+use crate::scan::counted::Counted;
 pub use crate::scan::details::ScanDetails;
 use crate::scan::filter::LineFilter;
 use crate::scan::hidden::KnownHidden;
@@ -68,7 +70,7 @@ use crate::scan::overlaps::Overlaps;
 use crate::scan::plan::{Planner, Source, Unit, ordered};
 use crate::scan::read::Reader;
 use crate::scan::repeats::{Read, Repeats};
-use crate::scan::sums::{Summed, sum_up};
+use crate::scan::sums::{Summed, needs_only_streams, sum_up};
 pub use crate::scan::suspects::Suspects;
 pub use crate::scan::texts::TextRequest;
 pub(crate) use crate::scan::texts::label_texts;
@@ -205,8 +207,16 @@ pub(crate) fn scan(
     let began = Instant::now();
     let filter = LineFilter::new(request.tests);
     let planner = Planner::new(view, caches, request, &filter);
-    let reader = Reader::new(&planner);
-    let mut scan = Scan { request, planner: &planner, reader, unordered, sink, findings: Findings::default() };
+    let (reader, counted) = (Reader::new(&planner), Counted::new(&planner));
+    let mut scan = Scan {
+        request,
+        planner: &planner,
+        counted: counted.as_ref(),
+        reader,
+        unordered,
+        sink,
+        findings: Findings::default(),
+    };
     let _ = scan.run(&ordered(request.segments, &request.range, request.newest_first));
     (request.explain)(ScanDetails { total: began.elapsed(), ..std::mem::take(&mut scan.findings.details) });
     Ok(scan.findings.finish())
@@ -216,6 +226,7 @@ pub(crate) fn scan(
 struct Scan<'a> {
     request: &'a ScanRequest<'a>,
     planner: &'a Planner<'a>,
+    counted: Option<&'a Counted<'a>>,
     reader: Reader<'a>,
     unordered: Option<&'a Unordered<'a>>,
     sink: &'a mut dyn FnMut(Scanned) -> ControlFlow<()>,
@@ -224,7 +235,7 @@ struct Scan<'a> {
 
 impl Scan<'_> {
     fn run(&mut self, mut later: &[SegmentId]) -> ControlFlow<()> {
-        let narrower = Narrower::new(self.planner, self.unordered.is_some());
+        let narrower = Narrower::new(self.planner, self.counted, self.unordered.is_some());
         // The first rounds are short, because many queries end after their first rows.
         let mut units_min = if self.unordered.is_some() { ROUND_UNITS } else { 1 };
         while !later.is_empty() {
@@ -330,16 +341,23 @@ impl Scan<'_> {
         units.drain(..first_block);
         repeats.find_shared(&mut units);
         self.planner.caches.overlaps.narrow(self.planner, &repeats, &mut units);
-        if self.planner.filter.is_empty() {
-            self.sum_up(&mut units)?;
+        let planner = self.planner;
+        if needs_only_streams(planner) {
+            self.sum_up(&mut units, &|units| sum_up(planner, units))?;
+        }
+        if let Some(counted) = self.counted {
+            self.sum_up(&mut units, &|units| counted.sum_up(units))?;
         }
         self.read(&units, &rests(units.iter(), next, newest_first), &mut repeats)
     }
 
     /// Removes the blocks that need not be read, and passes on their sums.
-    fn sum_up(&mut self, units: &mut Vec<Unit>) -> ControlFlow<()> {
+    fn sum_up(&mut self, units: &mut Vec<Unit>, sum: &(dyn Fn(&[&Unit]) -> Summed + Sync)) -> ControlFlow<()> {
         let Self { request, planner, unordered, sink, findings, .. } = self;
-        let work = |units: &&[Unit]| match (sum_up(planner, units), &unordered) {
+        // The blocks of an extent share its counts.
+        let mut places = Vec::from_iter(0..units.len());
+        places.sort_by_key(|at| units[*at].extent());
+        let work = |places: &&[usize]| match (sum(&Vec::from_iter(places.iter().map(|at| &units[*at]))), &unordered) {
             (summed, Some(sink)) if !summed.rows.is_empty() => {
                 (sink(summed.rows), Summed { rows: Rows::default(), ..summed })
             }
@@ -347,11 +365,11 @@ impl Scan<'_> {
         };
         // The remaining rows can have any time.
         let rest = Timestamp::from_nanos(if request.newest_first { i64::MAX } else { i64::MIN });
-        let mut included = Vec::with_capacity(units.len());
+        let (mut included, mut next) = (vec![false; units.len()], places.iter());
         let pace = Pace::of_indexes(planner.view);
-        in_order(pace, &Vec::from_iter(units.chunks(pace.chunk(SUM_UNITS))), &work, &mut |_, (flow, summed)| {
+        in_order(pace, &Vec::from_iter(places.chunks(pace.chunk(SUM_UNITS))), &work, &mut |_, (flow, summed)| {
             findings.add(summed.findings);
-            included.extend(summed.includes);
+            summed.includes.into_iter().zip(&mut next).for_each(|(includes, at)| included[*at] = includes);
             request.check(findings)?;
             if summed.rows.is_empty() { flow } else { sink(Scanned { rows: summed.rows, rest }) }
         })?;
@@ -362,7 +380,7 @@ impl Scan<'_> {
 
     /// Reads units on all cores, and passes on their rows.
     fn read(&mut self, units: &[Unit], rests: &[i64], repeats: &mut Repeats) -> ControlFlow<()> {
-        let Self { request, planner, reader, unordered, sink, findings } = self;
+        let Self { request, planner, reader, unordered, sink, findings, .. } = self;
         let work = |unit: &Unit| match (read_with_details(reader, request, unit), &unordered) {
             ((Some(read), found), Some(sink)) if read.keys.is_empty() => {
                 (sink(read.rows).map_continue(|()| None), found)

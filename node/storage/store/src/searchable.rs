@@ -13,10 +13,21 @@ use crate::escaped_rows;
 use crate::header::BlockEntry;
 use crate::sections::Tag;
 use crate::sort_rows::Row;
-use crate::tally::Tally;
+use crate::tally::{Tallied, Tally};
 
-/// Encodes the rows as a block. Adds its tally and its sections to `entry`.
-pub(crate) fn encode(rows: &[Row<'_>], entry: &mut BlockEntry, encoder: &mut Encoder) -> Result<Vec<u8>, ColumnError> {
+/// A new block.
+pub(crate) struct EncodedBlock {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) tallied: Option<Tallied>,
+}
+
+/// Encodes the rows as a block. Adds its tally and its sections to `entry`, and passes the result to `count`.
+pub(crate) fn encode(
+    rows: &[Row<'_>],
+    entry: &mut BlockEntry,
+    encoder: &mut Encoder,
+    count: impl FnOnce(&Rows<'_>, &BlockEntry, &EncodedBlock) -> Result<(), ColumnError>,
+) -> Result<Vec<u8>, ColumnError> {
     let mut text = Vec::with_capacity(entry.lines_bytes as usize);
     let (mut ends, mut timestamps) = (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
     for row in rows {
@@ -34,13 +45,15 @@ pub(crate) fn encode(rows: &[Row<'_>], entry: &mut BlockEntry, encoder: &mut Enc
         metadata_at: &metadata_at,
     };
     let encoded = encoder.encode(&rows)?;
-    let tally = Tally::of(&rows, entry.stream_ranges(), &entry.repeated, entry.first);
-    if let Some((tally, sizes)) = tally.filter(|(tally, _)| tally.is_small(timestamps.len())) {
+    let tallied = Tally::of(&rows, entry.stream_ranges(), &entry.repeated, entry.first);
+    let block = EncodedBlock { bytes: encoded.bytes, tallied };
+    count(&rows, entry, &block)?;
+    if let Some(Tallied { tally, sizes, .. }) = block.tallied.filter(|it| it.tally.is_small(timestamps.len())) {
         entry.tally = Some(tally);
         entry.sections.insert(Tag::TallySizes, sizes);
     }
     escaped_rows::add(entry, &encoded.escaped_rows);
-    Ok(encoded.bytes)
+    Ok(block.bytes)
 }
 
 /// Returns the distinct metadata, and the index of each row's metadata. Both are empty if no row has metadata.
@@ -65,11 +78,6 @@ fn distinct_metadata<'a>(rows: &[Row<'a>]) -> Result<(Vec<&'a [u8]>, Vec<u32>), 
         places.push(place);
     }
     Ok((distinct, places))
-}
-
-/// Returns the value counts of an encoded block.
-pub(crate) fn value_counts(bytes: &[u8], entry: &BlockEntry) -> Result<Vec<u8>, BlockError> {
-    open(&bytes, entry)?.value_counts(&unrepeated_rows(entry))
 }
 
 /// Returns the rows of a block that are not in [`BlockEntry::repeated`].

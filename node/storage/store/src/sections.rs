@@ -26,6 +26,8 @@ pub(crate) enum Tag {
     TallySizes = 13,
     /// A zero, which says that a block has no escaped letters, see [`crate::escaped_rows`].
     NoEscapedRows = 14,
+    /// The places of an extent's [counts](crate::counts).
+    Counts = 15,
 }
 
 impl Sections {

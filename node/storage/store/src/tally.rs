@@ -34,16 +34,24 @@ pub(crate) struct Cell {
     pub(crate) count: u32,
 }
 
+/// A new tally, with what its rows have shown.
+pub(crate) struct Tallied {
+    pub(crate) tally: Tally,
+    /// The size of the lines in each cell, as varints.
+    pub(crate) sizes: Vec<u8>,
+    /// The index of the level of each distinct metadata.
+    pub(crate) level_of: Vec<usize>,
+}
+
 impl Tally {
     /// Counts the rows of a block, except the `repeated` ones. `streams` has the rows of each stream, and `first` is the first
-    /// time of the block. Also returns the size of the lines in each cell, as varints. Returns `None` if it has too many streams,
-    /// levels or names.
+    /// time of the block. Returns `None` if it has too many streams, levels or names.
     pub(crate) fn of(
         rows: &logmesh_blocks::Rows<'_>,
         streams: impl Iterator<Item = Range<usize>>,
         repeated: &[u32],
         first: i64,
-    ) -> Option<(Self, Vec<u8>)> {
+    ) -> Option<Tallied> {
         let mut tally = Self { levels: Vec::new(), other_names: Vec::new(), cells: Vec::new() };
         let level_of = tally.add_metadata(if rows.metadata.is_empty() { &[&[]] } else { rows.metadata })?;
         let mut repeated = repeated.iter().map(|row| *row as usize).peekable();
@@ -65,7 +73,7 @@ impl Tally {
                 }
             }
         }
-        Some((tally, sizes))
+        Some(Tallied { tally, sizes, level_of })
     }
 
     /// Whether reading the tally of a block with this many rows saves time.
@@ -147,14 +155,26 @@ impl Cell {
 
 /// Returns the times in a slot.
 pub(crate) fn times_of(slot: i64) -> RangeInclusive<i64> {
-    let border = slot.div_euclid(2).saturating_mul(HALF_MINUTE);
-    if slot % 2 == 0 { border..=border } else { border.saturating_add(1)..=border.saturating_add(HALF_MINUTE - 1) }
+    times_within(slot, HALF_MINUTE)
+}
+
+/// Like [`times_of`], for slots of any length.
+pub(crate) fn times_within(slot: i64, nanos: i64) -> RangeInclusive<i64> {
+    let border = i128::from(slot.div_euclid(2)) * i128::from(nanos);
+    let at = |offset: i64| (border + i128::from(offset)).clamp(i64::MIN.into(), i64::MAX.into()) as i64;
+    if slot % 2 == 0 { at(0)..=at(0) } else { at(1)..=at(nanos - 1) }
 }
 
 /// Returns the number of a time's slot. Each half minute is a slot. So is each border between two of them, because ranges
 /// in LogQL include their end, and the bars of the page include their start.
 pub(crate) fn slot_of(time: i64) -> i64 {
-    2 * time.div_euclid(HALF_MINUTE) + i64::from(time % HALF_MINUTE != 0)
+    slot_within(time, HALF_MINUTE)
+}
+
+/// Like [`slot_of`], for slots of any length from a second on.
+#[inline]
+pub(crate) fn slot_within(time: i64, nanos: i64) -> i64 {
+    2 * time.div_euclid(nanos) + i64::from(time % nanos != 0)
 }
 
 /// The width of a bar when the page shows one hour.

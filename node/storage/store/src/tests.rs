@@ -27,6 +27,7 @@ mod quiet;
 mod restores;
 mod salvage;
 mod scans;
+mod stencils;
 mod summaries;
 mod tails;
 mod wide;

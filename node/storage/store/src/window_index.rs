@@ -28,6 +28,7 @@ use crate::db::View;
 use crate::error::ReadError;
 use crate::header::take_array;
 use crate::id_stripes::Stripes;
+use crate::index::DetachedCounts;
 use crate::keys::{Family, IndexPage, cover_key, index_key};
 use crate::known_indexes::IndexPart;
 use crate::label_index::{hash_of, hashes_for};
@@ -345,6 +346,11 @@ impl WindowIndex<'_> {
     /// Returns the extents that have slices, by their indexes in the cover.
     pub(crate) fn sliced(&self) -> Vec<(usize, Sliced)> {
         self.decoded(IndexPage::Slices(self.tenant)).unwrap_or_default()
+    }
+
+    /// Returns the extents in which the tenant has counts, each with their place.
+    pub(crate) fn counted(&self) -> Vec<(usize, DetachedCounts)> {
+        (self.stream_count > 0).then(|| self.decoded(IndexPage::Counted(self.tenant))).flatten().unwrap_or_default()
     }
 
     /// Returns how the ids of all extents are divided, if the index has them.

@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::condition::Condition;
 use crate::record::DETECTED_LEVEL;
+use crate::stencil::Letters;
 
 /// A condition on the text of lines. A scan applies it before returning rows, and reads only the data that the
 /// condition needs.
@@ -14,6 +15,8 @@ pub struct LineTest<'a> {
     pub patterns: Vec<LinePattern<'a>>,
     /// Whether a line also matches if a value of its metadata does (see [`is_searched`]).
     pub in_metadata: bool,
+    /// The [open ends](crate::stencil::open_ends) of all alternatives. `None` if the test may tell a line from its stencil.
+    pub open_ends: Option<Vec<Letters>>,
 }
 
 /// Returns whether [`LineTest::in_metadata`] applies to metadata with this name. The level that a node has detected is not
@@ -92,8 +95,12 @@ impl fmt::Debug for LinePattern<'_> {
 
 impl fmt::Debug for LineTest<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { negative, patterns, in_metadata } = self;
+        let Self { negative, patterns, in_metadata, open_ends } = self;
         let mut test = f.debug_struct("LineTest");
-        test.field("negative", negative).field("patterns", patterns).field("in_metadata", in_metadata).finish()
+        test.field("negative", negative)
+            .field("patterns", patterns)
+            .field("in_metadata", in_metadata)
+            .field("open_ends", open_ends)
+            .finish()
     }
 }

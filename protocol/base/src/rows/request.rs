@@ -68,6 +68,12 @@ pub trait Counting: Sync {
     /// Returns whether the query needs the lengths of lines.
     fn needs_lengths(&self) -> bool;
 
+    /// Returns whether the query needs the first and the last time of the entries that count alike. The scan must then return
+    /// a row with each of these times.
+    fn needs_ends(&self) -> bool {
+        false
+    }
+
     /// Returns how to shorten metadata, unless the scan returns lines. Returns `None` if the query needs all of it.
     fn shorten(&self) -> Option<&dyn Shorten> {
         None

@@ -98,7 +98,7 @@ impl Health {
             ),
             unconverted_segments: gauge(
                 "store_unconverted_segments",
-                "Segments that may have extents of an older disk format, which are converted in the background",
+                "Segments that may have extents of an older release, which are converted in the background",
             ),
             unindexed_hours: gauge("store_unindexed_hours", "Hours of logs whose index may have to be built"),
             scrub_overdue: gauge(

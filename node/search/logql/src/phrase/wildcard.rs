@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use logmesh_base::reading::{Layers, with_plain_i};
+use logmesh_base::stencil::Letters;
 use logmesh_template::regexes::{LineRegex, RegexError};
 
 use super::Phrase;
@@ -19,6 +20,12 @@ impl Wildcard {
     /// Returns a phrase that each text with this wildcard has.
     pub(crate) fn longest_part(written: &str) -> String {
         format!("*{}*", written.split('*').max_by_key(|part| part.len()).unwrap_or_default())
+    }
+
+    /// Returns the open ends of all parts. Whether a plus is a space depends on the digits after it.
+    pub(crate) fn open_ends(written: &str) -> Option<Vec<Letters>> {
+        let ends = written.split('*').map(|part| Phrase::new(&format!("*{part}*")).open_ends());
+        Option::<Vec<_>>::from_iter(ends).filter(|_| !written.contains([' ', '+'])).map(|ends| ends.concat())
     }
 
     pub(crate) fn cost(&self) -> usize {

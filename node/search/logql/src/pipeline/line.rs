@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use logmesh_base::reading::Reading;
 use logmesh_base::rows::{self, Automaton, AutomatonSource, LineCheck, Literal, Rows};
+use logmesh_base::stencil::{Letters, open_ends};
 use logmesh_template::Interrupt;
 use logmesh_template::regexes::{LineRegex, line_regex};
 use memchr::memmem::Finder;
@@ -26,6 +27,8 @@ pub struct LineTest {
     in_metadata: bool,
     /// The alternatives. A line must match one of them.
     patterns: Vec<Pattern>,
+    /// See [`rows::LineTest::open_ends`].
+    open_ends: Option<Vec<Letters>>,
 }
 
 #[derive(Debug)]
@@ -56,10 +59,18 @@ impl LineTest {
             LineOp::NotContains | LineOp::NotMatch | LineOp::NotPattern | LineOp::NotWords => true,
         };
         let (in_metadata, mut patterns) = (filter.searches_metadata(), Vec::new());
+        let mut ends = Vec::new();
         for alternative in &filter.alternatives {
-            patterns.extend(Pattern::all_of(filter.op, alternative, reading)?);
+            let own = Pattern::all_of(filter.op, alternative, reading)?;
+            ends.push(match (filter.op, alternative) {
+                (_, LinePattern::Wildcard(word)) => Wildcard::open_ends(word),
+                (LineOp::Words | LineOp::NotWords, LinePattern::Text(text)) => Phrase::new(text).open_ends(),
+                _ => own.first().and_then(Pattern::open_ends),
+            });
+            patterns.extend(own);
         }
-        Ok(Self { negative, in_metadata, patterns })
+        let open_ends = Option::<Vec<_>>::from_iter(ends).map(|ends| ends.concat());
+        Ok(Self { negative, in_metadata, patterns, open_ends })
     }
 
     /// Returns the approximate relative cost of the filter. Long literals are cheap, because they exclude most lines.
@@ -70,7 +81,12 @@ impl LineTest {
     /// Returns the filter in the form that a scan of the store applies. `interrupt` cancels it.
     pub fn for_scan<'a>(&'a self, interrupt: &'a Interrupt) -> rows::LineTest<'a> {
         let patterns = self.patterns.iter().map(|pattern| pattern.for_scan(interrupt)).collect();
-        rows::LineTest { negative: self.negative, patterns, in_metadata: self.in_metadata }
+        rows::LineTest {
+            negative: self.negative,
+            patterns,
+            in_metadata: self.in_metadata,
+            open_ends: self.open_ends.clone(),
+        }
     }
 
     /// Returns whether a line with this metadata passes.
@@ -136,6 +152,22 @@ impl Pattern {
     fn of_regex(regex: Arc<LineRegex>) -> Self {
         let finder = finder(regex.literal());
         Pattern::Regex(regex, finder)
+    }
+
+    /// Returns the open ends of a pattern that only looks for literal texts.
+    fn open_ends(&self) -> Option<Vec<Letters>> {
+        match self {
+            Pattern::Needle(finder) => open_ends(finder.needle(), [true; 2]),
+            Pattern::Regex(regex, _) if regex.literals.are_exact => {
+                let ends = regex.literals.texts.iter().map(|literal| open_ends(&literal.text, [true; 2]));
+                Some(Option::<Vec<_>>::from_iter(ends)?.concat())
+            }
+            Pattern::Regex(..)
+            | Pattern::Shape(..)
+            | Pattern::Ip(..)
+            | Pattern::Escaped(..)
+            | Pattern::Wildcard(..) => None,
+        }
     }
 
     fn cost(&self) -> usize {

@@ -103,7 +103,7 @@ impl Branch {
         }))
     }
 
-    /// Returns whether a measure needs the time of each entry.
+    /// Returns whether a measure needs the times of entries. The first and the last of equal ones are enough.
     pub(crate) fn measures_time(&self) -> bool {
         let time = self.slot_of(&Input::Time);
         time.is_some() && self.states.all().iter().any(|measure| measure.of == time || measure.time == time)

@@ -75,6 +75,10 @@ impl Counting for Counter {
         self.leaves.iter().any(LeafRunner::needs_lengths)
     }
 
+    fn needs_ends(&self) -> bool {
+        self.leaves.iter().any(LeafRunner::needs_ends)
+    }
+
     fn shorten(&self) -> Option<&dyn Shorten> {
         Some(self.fields.as_deref()?)
     }

@@ -92,7 +92,7 @@ impl LeafRunner {
             needs_metadata: false,
             interrupt: Interrupt::default(),
             ignores_time: stages.iter().all(Stage::ignores_time)
-                && leaf.branch.iter().all(|branch| !branch.measures_time() && branch.grain() != Some(1))
+                && leaf.branch.iter().all(|branch| branch.grain() != Some(1))
                 && !matches!(aggregation.op, RangeOp::FirstOverTime | RangeOp::LastOverTime | RangeOp::RateCounter),
             reads_lines: stages.iter().any(Stage::reads_line) || leaf.branch.iter().any(|branch| branch.reads_line()),
             asked: leaf.branch.as_ref().map(|branch| Box::new(Asked::new(branch))),
@@ -127,6 +127,10 @@ impl LeafRunner {
 
     pub(super) fn needs_lengths(&self) -> bool {
         self.series.counts_bytes()
+    }
+
+    pub(super) fn needs_ends(&self) -> bool {
+        self.asked.iter().any(|asked| asked.branch.measures_time())
     }
 
     pub(super) fn needs_text(&self) -> bool {

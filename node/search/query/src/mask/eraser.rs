@@ -136,7 +136,12 @@ fn line_test(mask: &Mask) -> Option<LineTest<'static>> {
     let patterns =
         literals.map(|literal| LinePattern { literals: vec![literal], confirm: None, automaton: None, escape: None });
     let patterns: Vec<_> = patterns.collect();
-    (patterns.len() <= LITERALS_MAX).then_some(LineTest { negative: false, patterns, in_metadata: false })
+    (patterns.len() <= LITERALS_MAX).then_some(LineTest {
+        negative: false,
+        patterns,
+        in_metadata: false,
+        open_ends: None,
+    })
 }
 
 fn time_of(mask: &Mask) -> TimeRange {

@@ -1,6 +1,7 @@
 //! Compares queries over the store, which reads only the headers and columns that they need, with the same queries over
 //! plain lines.
 
+mod counts;
 mod fields;
 mod keys;
 mod text;
@@ -115,14 +116,20 @@ fn compare_times(
 }
 
 fn over_store(store: &Store, segment: SegmentId, plan: &Plan) -> Option<Partial> {
+    let Outcome::Partial(partial) = scan_store(store, segment, plan)?.outcome else {
+        panic!("a part has a partial result")
+    };
+    Some(partial)
+}
+
+fn scan_store(store: &Store, segment: SegmentId, plan: &Plan) -> Option<Scanned> {
     let (work, selection) = (Work::Part(plan.part().unwrap().clone()), [(segment, Selection::All)].into());
     let scope = super::Scope::new(vec!["t".to_owned()], None);
     let (masks, cancelled, readers) = &Default::default();
     let context = Context { store, scope: &scope, masks, cancelled, readers, now: Default::default() };
     let scanned = run(&context, work, selection).ok()?;
     assert!(scanned.read.damaged.is_empty() && scanned.read.unreadable.is_empty());
-    let Outcome::Partial(partial) = scanned.outcome else { panic!("a part has a partial result") };
-    Some(partial)
+    Some(scanned)
 }
 
 fn over_rows(rows: &Rows, plan: &Plan) -> Option<Partial> {

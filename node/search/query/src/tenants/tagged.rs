@@ -81,6 +81,10 @@ impl Counting for TaggedCounting<'_> {
         self.inner.needs_lengths()
     }
 
+    fn needs_ends(&self) -> bool {
+        self.inner.needs_ends()
+    }
+
     fn shorten(&self) -> Option<&dyn Shorten> {
         self.inner.shorten()
     }

@@ -27,13 +27,13 @@ struct Path<'t> {
 type Paths<'t> = BTreeMap<Vec<u8>, Path<'t>>;
 
 impl Table {
-    /// Returns the stored form of the paths and of their counts, or `None` if the paths do not fit into `bytes_max`. `ends` has
-    /// the end of each stream among the selected rows.
+    /// Returns the stored form of the paths and of their counts, or `None` if the paths do not fit into `bytes_max`. `cells` has
+    /// the cell of each selected row.
     pub(crate) fn value_counts(
         &self,
         frames: &Frames<'_>,
         rows: &RowSet,
-        ends: &[usize],
+        cells: &[u32],
         bytes_max: usize,
     ) -> Result<Option<[Vec<u8>; 2]>, BlockError> {
         let Some((paths, is_malformed)) = self.paths(frames, rows)? else { return Ok(None) };
@@ -43,7 +43,7 @@ impl Table {
         // Rounding gives most blocks the same bytes.
         put_u64(&mut head, self.values_max.next_power_of_two() as u64);
         paths.keys().for_each(|path| put_bytes(&mut head, path));
-        let Some(total) = count_values(&Coded { ends: vec![0], ..Coded::default() }, ends) else { return Ok(None) };
+        let Some(total) = count_values(&Coded { ends: vec![0], ..Coded::default() }, cells) else { return Ok(None) };
         let Some(mut left) = bytes_max.checked_sub(head.len() + total.len() + 2 * paths.len() + 16) else {
             return Ok(None);
         };
@@ -53,7 +53,7 @@ impl Table {
         common.sort_by_key(|(_, path)| self.row_count.saturating_sub(path.count()));
         let mut columns = vec![Vec::new(); paths.len()];
         for (at, path) in common {
-            let counts = self.code(frames, rows, path)?.and_then(|coded| count_values(&coded, ends));
+            let counts = self.code(frames, rows, path)?.and_then(|coded| count_values(&coded, cells));
             columns[at] = counts.filter(|counts| counts.len() <= left).unwrap_or_default();
             left -= columns[at].len();
         }

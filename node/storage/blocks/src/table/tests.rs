@@ -8,7 +8,7 @@ use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 
 use super::{Form, walk};
 use crate::tests::{encode, open};
-use crate::{CountReader, Encoder, RowSet, Rows, StreamCount};
+use crate::{CellCount, CountReader, Encoder, RowSet, Rows};
 
 /// Returns lists of lines in which keys repeat often enough to get fields.
 pub(crate) fn lines() -> impl Strategy<Value = Vec<Vec<u8>>> {
@@ -294,8 +294,8 @@ proptest! {
         let padded = |object: String| format!("{padding}{}{}", if object.contains('"') { "," } else { "" }, &object[1..]);
         let lines = Vec::from_iter((0..60).map(|_| padded(source.object(2)).into_bytes()));
         let (encoded, rows) = (encode(&lines), selection(mask, lines.len()));
-        let (counts, mut counted) = (open(&encoded.bytes, lines.len()).unwrap().value_counts(&rows).unwrap(), Vec::new());
-        let visit = |excerpt: &[u8], counts: &[StreamCount]| {
+        let (counts, mut counted) = (open(&encoded.bytes, lines.len()).unwrap().value_counts(&rows, &vec![0; rows.len(lines.len())]).unwrap(), Vec::new());
+        let visit = |excerpt: &[u8], counts: &[CellCount]| {
             counted.extend(counts.iter().flat_map(|count| 0..count.count).map(|_| format!("{:?}", query.values(Syntax::Json, excerpt))));
         };
         CountReader::new(&query).read(&counts, visit).unwrap();
@@ -348,10 +348,9 @@ fn ids_are_not_read_because_the_key_of_their_object_contains_a_needed_one() {
 #[test]
 fn lines_with_any_keys_have_value_counts() {
     let (lines, mut found) = (application(3000), Vec::new());
-    let counts = open(&encode(&lines).bytes, lines.len()).unwrap().value_counts(&RowSet::All).unwrap();
-    let visit = |excerpt: &[u8], counts: &[StreamCount]| {
-        found.extend(counts.iter().map(|count| (excerpt.to_vec(), count.count)))
-    };
+    let counts = open(&encode(&lines).bytes, lines.len()).unwrap().value_counts(&RowSet::All, &[0; 3000]).unwrap();
+    let visit =
+        |excerpt: &[u8], counts: &[CellCount]| found.extend(counts.iter().map(|count| (excerpt.to_vec(), count.count)));
     CountReader::new(&Query::new(true)).read(&counts, visit).unwrap();
     found.sort();
     assert_eq!(

@@ -212,6 +212,7 @@ fn search(store: &Store, text: &str) -> f64 {
     let literals = vec![Literal { text: text.into(), ignore_case: false }];
     let tests = [LineTest {
         in_metadata: false,
+        open_ends: None,
         negative: false,
         patterns: vec![LinePattern { literals, confirm: None, automaton: None, escape: None }],
     }];

@@ -31,6 +31,11 @@ impl Search<'_> {
         (!needs_lines && !needs_rows && self.shared.is_empty()).then_some(counting)
     }
 
+    /// Like [`Search::combining`], if one time may also stand for all that count alike.
+    pub(super) fn combining_times(&self) -> Option<&dyn Counting> {
+        self.combining().filter(|counting| !counting.needs_ends())
+    }
+
     /// Whether all times from `first` to `last` are in the requested range and count alike.
     pub(super) fn is_alike(&self, counting: &dyn Counting, first: i64, last: i64) -> bool {
         let (first, last, range) = (Timestamp::from_nanos(first), Timestamp::from_nanos(last), &self.request.range);

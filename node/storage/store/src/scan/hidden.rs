@@ -55,7 +55,7 @@ pub enum Needed {
 
 /// The deleted rows of a block, as ascending ranges.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Hidden(Vec<Range<u32>>);
+pub(crate) struct Hidden(pub(super) Vec<Range<u32>>);
 
 /// The deleted rows of the blocks that scans have read, each for one [`Hiding::version`].
 #[derive(Default)]

@@ -1,9 +1,11 @@
 //! Uses the index of a period to find the extents that a scan needs, and to count the entries of the others.
 
 mod counter;
+mod counts;
 mod heads;
 mod meeting;
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -18,6 +20,7 @@ use self::counter::Counter;
 use crate::catalog::Times;
 use crate::contents::Narrowed;
 use crate::period::Period;
+use crate::scan::counted::Counted;
 use crate::scan::outcome::Findings;
 use crate::scan::plan::Planner;
 use crate::scan::suspects::meets;
@@ -45,12 +48,17 @@ pub(super) struct Narrower<'a> {
     planner: &'a Planner<'a>,
     /// How the query counts entries, if it needs nothing else of them.
     counting: Option<&'a dyn Counting>,
+    /// Adds up the counts of extents, if the receiver takes their sums.
+    counted: Option<&'a Counted<'a>>,
     /// Most streams also have entries in the next hour, but too few in the next day. Each thread takes one of these maps.
     known: Mutex<Vec<Known>>,
 }
 
 /// Streams by their canonical labels, and the size of these. `None` if they do not match.
 type Known = (HashMap<Box<[u8]>, Option<Arc<Labels>>, RandomState>, usize);
+
+/// The times of the entries that a scan has in a period besides those in its index.
+type Others<'a> = LazyCell<Ticks, Box<dyn FnOnce() -> Ticks + 'a>>;
 
 /// The matching streams of a period.
 #[derive(Default)]
@@ -63,11 +71,12 @@ struct Matched {
 
 impl<'a> Narrower<'a> {
     /// `is_unordered` tells whether the receiver of the scan takes rows in any order.
-    pub(super) fn new(planner: &'a Planner<'a>, is_unordered: bool) -> Self {
+    pub(super) fn new(planner: &'a Planner<'a>, counted: Option<&'a Counted<'a>>, is_unordered: bool) -> Self {
         let request = planner.request;
         let needs_no_text = request.tests.is_empty() && matches!(request.lines, LineText::Lengths);
         let may_count = is_unordered && needs_no_text && request.suspects.is_none();
-        Self { planner, counting: request.counting.filter(|_| may_count), known: Mutex::default() }
+        let counting = request.counting.filter(|counting| may_count && !counting.needs_ends());
+        Self { planner, counting, counted: counted.filter(|_| is_unordered), known: Mutex::default() }
     }
 
     /// Returns `None` if the period of these segments has no usable index.
@@ -91,8 +100,17 @@ impl<'a> Narrower<'a> {
         }));
         let condition = request.condition.filter(|_| request.uses_filters && needed.contains(&true));
         let meeting = condition.and_then(|condition| meeting::streams(&index, condition));
-        let matched = self.by_labels(&mut index, (segments, meeting.as_deref()), &mut needed, &mut found)?;
+        let unindexed = Vec::from_iter(segments.iter().filter(|segment| !cover.has(segment)));
+        let others: &Others<'_> = &LazyCell::new(Box::new(|| {
+            let units = unindexed.iter().flat_map(|segment| self.planner.units_of(segment));
+            units.fold(0, |all, unit| all | period.ticks(Times { first: unit.first, last: unit.last }))
+        }));
+        let matched = self.by_labels(&mut index, (others, meeting.as_deref()), &mut needed, &mut found)?;
         let (cover, shared) = (&index.cover, matched.as_ref().map_or(index.shared(), |matched| matched.shared));
+        if let Some(counted) = self.counted.filter(|_| needed.contains(&true)) {
+            let is_countable = |at: usize| self.is_countable(&index, at, shared | **others);
+            counts::add((self.planner, counted), &index, is_countable, &mut needed, &mut found)?;
+        }
         if request.counting.is_some() && needed.contains(&true) {
             let covered = cover.segments.iter().filter(|it| cover.has(it));
             found.compared.extend(covered.map(|segment| (*segment, period.half_minutes(shared, segment.window))));
@@ -129,11 +147,11 @@ impl<'a> Narrower<'a> {
     fn by_labels(
         &self,
         index: &mut WindowIndex<'_>,
-        (segments, meeting): (&[SegmentId], Option<&[u32]>),
+        (others, meeting): (&Others<'_>, Option<&[u32]>),
         needed: &mut [bool],
         found: &mut Narrowing,
     ) -> Option<Option<Matched>> {
-        let (request, mut counted) = (self.planner.request, self.counting.map(|_| segments));
+        let (request, mut counted) = (self.planner.request, self.counting.map(|_| others));
         let is_needed = needed.contains(&true) && meeting.is_none_or(|meeting| !meeting.is_empty());
         let mut candidates = if is_needed { index.candidates(request.required)? } else { Vec::new() };
         if let Some(meeting) = meeting {
@@ -202,16 +220,16 @@ impl<'a> Narrower<'a> {
         Some(matched)
     }
 
-    /// Rules out the extents that have no matching stream. Given the segments of the scan, also those whose entries it counts.
+    /// Rules out the extents that have no matching stream. Given the other entries of the scan, also those whose entries it counts.
     fn by_streams(
         &self,
         index: &WindowIndex<'_>,
-        (segments, matched): (Option<&[SegmentId]>, &Matched),
+        (others, matched): (Option<&Others<'_>>, &Matched),
         needed: &mut [bool],
         found: &mut Narrowing,
     ) -> Option<()> {
         let bins = index.bins()?;
-        let mut counter = segments.and_then(|segments| self.counter(index, (segments, matched), &bins, needed));
+        let mut counter = others.and_then(|others| self.counter(index, (others, matched), &bins, needed));
         let needs_sizes = counter.is_some() && self.counting.is_some_and(Counting::needs_lengths);
         let sizes = if needs_sizes { index.sizes(&matched.numbers)? } else { Vec::new() };
         let mut is_filled = vec![false; bins.bins.len()];
@@ -253,11 +271,11 @@ impl<'a> Narrower<'a> {
         Some(())
     }
 
-    /// Returns a counter for the extents that the scan needs whole, and that have neither deleted nor repeated entries.
+    /// Returns a counter for the needed extents that are countable.
     fn counter(
         &self,
         index: &WindowIndex<'_>,
-        (segments, matched): (&[SegmentId], &Matched),
+        (others, matched): (&Others<'_>, &Matched),
         bins: &Bins,
         needed: &[bool],
     ) -> Option<Counter> {
@@ -268,19 +286,20 @@ impl<'a> Narrower<'a> {
         if needs_levels && reads_others {
             return None;
         }
-        // Equal entries have equal times, so the scan compares all extents of these times with each other.
-        let others =
-            segments.iter().filter(|segment| !index.cover.has(segment)).flat_map(|segment| planner.units_of(segment));
-        let shared =
-            others.fold(matched.shared, |all, it| all | index.period.ticks(Times { first: it.first, last: it.last }));
-        let extents = index.cover.extents.iter().zip(needed).map(|(extent, is_needed)| {
-            let (id, [first, last]) = (index.cover.id(extent), [extent.first, extent.last].map(Timestamp::from_nanos));
-            *is_needed
-                && index.period.ticks(extent.times()) & shared == 0
-                && self.is_whole(&id)
-                && !planner.may_hide(&id.segment, first, last)
-        });
+        let is_counted =
+            |(at, is_needed): (usize, &bool)| *is_needed && self.is_countable(index, at, matched.shared | **others);
+        let extents = needed.iter().enumerate().map(is_counted);
         Some(Counter::new(index, bins, extents.collect(), (counting, planner.request.range), needs_levels))
+    }
+
+    /// Whether the scan reads all batches of an extent, and none has deleted or repeated entries. Equal entries have equal times,
+    /// so the scan compares all extents of the times `shared` with each other.
+    fn is_countable(&self, index: &WindowIndex<'_>, at: usize, shared: Ticks) -> bool {
+        let extent = &index.cover.extents[at];
+        let (id, [first, last]) = (index.cover.id(extent), [extent.first, extent.last].map(Timestamp::from_nanos));
+        index.period.ticks(extent.times()) & shared == 0
+            && self.is_whole(&id)
+            && !self.planner.may_hide(&id.segment, first, last)
     }
 }
 

@@ -364,6 +364,11 @@ impl Unit {
         }
     }
 
+    /// Returns the address of a block's extent.
+    pub(crate) fn extent(&self) -> Option<*const Chosen> {
+        if let Source::Block(chosen, _) = &self.source { Some(Arc::as_ptr(chosen)) } else { None }
+    }
+
     /// Whether the unit is a block. Only then are the times of each stream known before it is read.
     pub(crate) fn is_block(&self) -> bool {
         matches!(self.source, Source::Block(..))

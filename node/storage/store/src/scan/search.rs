@@ -36,7 +36,7 @@ impl Search<'_> {
     /// `tested`.
     pub(crate) fn read(&self, part: &StoredPart<'_>, keys: &Keys, tested: &mut u64) -> Result<Option<Read>, ReadError> {
         let listed = self.request.needs_only_streams.then(|| self.one_of_each()).flatten();
-        let read = match listed.or_else(|| self.totals(self.combining()?)) {
+        let read = match listed.or_else(|| self.totals(self.combining_times()?)) {
             Some(rows) => {
                 *tested += rows.counts.iter().map(|count| u64::from(*count)).sum::<u64>();
                 Ok(Read { rows, ..Read::default() })
@@ -61,7 +61,7 @@ impl Search<'_> {
         if selected.is_empty() {
             return Ok(Read::default());
         }
-        if let Some(counting) = self.combining()
+        if let Some(counting) = self.combining_times()
             && let Some(rows) = self.combined(block, &selected, counting)?
         {
             return Ok(Read { rows, ..Read::default() });

@@ -12,8 +12,8 @@ use logmesh_base::time::Timestamp;
 use super::old::frozen;
 use super::one_field::OneField;
 use super::world::{ALWAYS, BatchRows, World, at, segment};
+use crate::counts::CountsPlace;
 use crate::damage::{Target, flip, plant};
-use crate::header::IndexSize;
 use crate::layout::Layout;
 use crate::{ScanRequest, Scanned, Settings};
 
@@ -111,12 +111,12 @@ fn a_count_by_field_reads_no_blocks() {
 fn a_count_by_field_reads_the_blocks_if_the_value_counts_are_damaged() {
     let (world, extent) = with_statuses();
     let header = world.store.db().view().extent(&extent).unwrap().header;
-    let counts = IndexSize::of(&header).unwrap().bytes as u32..header.filters.unwrap().stored_bytes;
+    let counts = CountsPlace::of(&header, 0).unwrap().bytes;
     assert!(!counts.is_empty());
     for at in counts {
-        flip(&world.store, Target::Filters(extent), at as usize).unwrap();
+        flip(&world.store, Target::Filters(extent), at).unwrap();
         check_statuses(&world);
-        flip(&world.store, Target::Filters(extent), at as usize).unwrap();
+        flip(&world.store, Target::Filters(extent), at).unwrap();
     }
 }
 

@@ -132,7 +132,8 @@ pub(super) fn check_answers(world: &World) {
     for (text, tenant) in [("status=500", "default"), ("served", "other"), ("dmin/607", "default")] {
         let literals = vec![Literal { text: text.into(), ignore_case: false }];
         let patterns = vec![LinePattern { literals, confirm: None, automaton: None, escape: None }];
-        let (tests, segments) = (&[LineTest { in_metadata: false, negative: false, patterns }], [segment(0)]);
+        let (tests, segments) =
+            (&[LineTest { in_metadata: false, open_ends: None, negative: false, patterns }], [segment(0)]);
         let request = ScanRequest { tests, ..ScanRequest::new(tenant, ALWAYS, &segments) };
         let found = rows(&world.store, request.clone()).0;
         assert!(!found.is_empty() && found == rows(&tail.store, request).0, "{text}");

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use logmesh_base::record::Labels;
-use logmesh_base::rows::{Counting, LineText};
+use logmesh_base::rows::{Counting, LinePattern, LineTest, LineText, Literal};
 use logmesh_base::segment::{SegmentId, Window};
 use logmesh_base::selection::Required;
 use logmesh_base::seq_set::SeqSet;
+use logmesh_base::stencil::open_ends;
 use logmesh_base::time::{TimeRange, Timestamp};
 use parking_lot::Mutex;
 use proptest::prelude::{Strategy, any, prop_oneof};
@@ -30,6 +31,8 @@ pub(super) struct Question {
     pub(super) hours: [u32; 4],
     /// The part of a segment that is left out, and of one that is read from its second batch on.
     pub(super) without: (u32, u32),
+    /// A text that the lines must have, and whether stencils may answer for it.
+    pub(super) word: Option<(&'static str, bool)>,
 }
 
 pub(super) const ALL: Question = Question {
@@ -42,6 +45,7 @@ pub(super) const ALL: Question = Question {
     is_hiding: false,
     hours: [0; 4],
     without: (9, 9),
+    word: None,
 };
 pub(super) const KINDS: [Question; 3] =
     [ALL, Question { stream: Some(7), ..ALL }, Question { by_app: false, with_bytes: true, ..ALL }];
@@ -85,7 +89,14 @@ impl Question {
     fn ask<T>(&self, ask: impl FnOnce(ScanRequest<'_>) -> T) -> T {
         let [start, end] = [self.seconds.0, self.seconds.1].map(|second| Timestamp::from_nanos(at(second)));
         let app = self.stream.map(|stream| format!("app-{stream}"));
+        let test = self.word.map(|(word, is_counted)| {
+            let literals = vec![Literal { text: word.into(), ignore_case: false }];
+            let patterns = vec![LinePattern { literals, confirm: None, automaton: None, escape: None }];
+            let open_ends = open_ends(word.as_bytes(), [true; 2]).filter(|_| is_counted);
+            LineTest { negative: false, patterns, in_metadata: false, open_ends }
+        });
         ask(ScanRequest {
+            tests: test.as_slice(),
             matches: &|labels| app.is_none() || labels.value("app") == app.as_deref(),
             required: &Vec::from_iter(app.iter().flat_map(|app| {
                 [
@@ -208,6 +219,7 @@ pub(super) fn question() -> impl Strategy<Value = Question> {
             is_hiding: hiding == 0,
             hours: [0; 4],
             without,
+            word: None,
         },
     )
 }

@@ -130,7 +130,7 @@ proptest! {
             let text: Vec<u8> = line.bytes().skip(row % (line.len() + 1)).take(*length).collect();
             let literal = Literal { text, ignore_case: *ignore_case };
             let literals = if literal.text.is_empty() { Vec::new() } else { vec![literal] };
-            LineTest { in_metadata: false, negative: *negative, patterns: vec![LinePattern {
+            LineTest { in_metadata: false, open_ends: None, negative: *negative, patterns: vec![LinePattern {
                 literals,
                 confirm: confirms.then(|| Box::new(is_even) as LineCheck<'_>),
                 automaton: (*confirms && row % 2 == 0).then_some(&Parity as &dyn AutomatonSource),
@@ -320,6 +320,7 @@ fn the_first_rows_of_a_busy_window_do_not_wait_for_all_filters() {
     let literals = vec![Literal { text: b"quokka".to_vec(), ignore_case: false }];
     let tests = [LineTest {
         in_metadata: false,
+        open_ends: None,
         negative: false,
         patterns: vec![LinePattern { literals, confirm: None, automaton: None, escape: None }],
     }];
