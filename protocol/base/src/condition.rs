@@ -19,10 +19,22 @@ pub enum Condition {
     Text(Vec<u8>),
     /// These bytes are a whole value of metadata, or of a member of a JSON object or a logfmt pair in a text of the entry.
     Value(Vec<u8>),
+    /// A text of the entry has this short id. No letter or digit of ASCII follows it. None precedes it, except at the end of
+    /// an escape or a colour code.
+    Token(Token),
     /// The entry has this field.
     Field(Field),
     /// The entry has an unusual spelling, and meets this condition. An index of release 0.2.0 does not know which blocks have one.
     Unusual(Spelling, Box<Condition>),
+}
+
+/// A run of [`TOKEN_BYTES`] letters and digits of ASCII, with a digit.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Token {
+    /// The run.
+    pub text: Vec<u8>,
+    /// Whether a dot may precede it, as in the fraction of a time.
+    pub may_follow_dot: bool,
 }
 
 /// A way of writing that hides words or fields from the keys of an index.
@@ -43,6 +55,18 @@ impl Condition {
     pub fn all(parts: impl IntoIterator<Item = Self>) -> Self {
         let mut parts: Vec<Self> = parts.into_iter().filter(|part| *part != Self::ALWAYS).collect();
         if parts.len() == 1 { parts.remove(0) } else { Self::All(parts) }
+    }
+
+    /// Returns the condition for the short ids in a text. A word may continue at an open end.
+    pub fn tokens(text: &str, [is_open_before, is_open_after]: [bool; 2]) -> Self {
+        let tokens = text.split(|letter: char| !letter.is_ascii_alphanumeric()).filter_map(|run| {
+            let start = run.as_ptr().addr() - text.as_ptr().addr();
+            let is_cut = (is_open_before && start == 0) || (is_open_after && start + run.len() == text.len());
+            let may_follow_dot = start == 0 || text[..start].ends_with('.');
+            (TOKEN_BYTES.contains(&run.len()) && run.contains(|it: char| it.is_ascii_digit()) && !is_cut)
+                .then(|| Self::Token(Token { text: run.into(), may_follow_dot }))
+        });
+        Self::all(tokens.take(TOKENS_MAX))
     }
 
     /// Returns the condition that one of `parts` holds. It is [`Condition::ALWAYS`] if one of them is.
@@ -81,5 +105,9 @@ pub enum FieldSource {
     Metadata,
 }
 
+/// The lengths of a [`Token`]. Shorter ones are in most blocks, and an index has other keys for longer ones.
+pub const TOKEN_BYTES: RangeInclusive<usize> = 5..=11;
+/// Maximum tokens of a text that a condition asks for.
+const TOKENS_MAX: usize = 4;
 /// Maximum number of times that escapes are decoded: for a string of the line, and for a string within that one.
 pub const DECODINGS_MAX: u8 = 2;

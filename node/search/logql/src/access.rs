@@ -45,6 +45,8 @@ pub(crate) const NAMES: [&str; 31] = [
 ];
 /// A field that all formats have.
 pub(crate) const STATUS: &str = "status";
+/// The fields that may be only the start of a word, as the digits of `200ms` are.
+pub(crate) const LEADING: [&str; 4] = ["bytes", "request_time", STATUS, "upstream_time"];
 /// The capture for the text after a format, whose pairs are fields, too.
 pub(crate) const PAIRS: &str = "__pairs";
 /// The fields that never come from a pair. Most queries use only these, and then need not read the ends of lines.

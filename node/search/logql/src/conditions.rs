@@ -70,7 +70,9 @@ fn of_line_filter(filter: &LineFilter) -> Condition {
     Condition::any(filter.alternatives.iter().map(|pattern| match (filter.op, pattern) {
         (LineOp::NotContains | LineOp::NotMatch | LineOp::NotPattern | LineOp::NotWords, _) => Condition::ALWAYS,
         (_, LinePattern::Ip(range)) => address_text(range).unwrap_or(Condition::ALWAYS),
-        (_, LinePattern::Wildcard(word)) => Condition::all(word.split('*').map(|part| Phrase::new(part).condition())),
+        (_, LinePattern::Wildcard(word)) => {
+            Condition::all(word.split('*').map(|part| Phrase::new(&format!("*{part}*")).condition()))
+        }
         (LineOp::Contains, LinePattern::Text(needle)) => text(needle),
         (LineOp::Match, LinePattern::Text(regex)) => literals(regex),
         (LineOp::Pattern, LinePattern::Text(pattern)) => Condition::all(pattern.split("<_>").map(text)),

@@ -134,6 +134,8 @@ enum Kind {
     Word,
     /// The end of a word and the start of the next.
     Junction,
+    /// A [short id](logmesh_base::condition::Token), or the length of a fraction.
+    Token,
 }
 
 impl Kind {
@@ -141,7 +143,7 @@ impl Kind {
     fn set(self) -> usize {
         match self {
             Self::Trigram | Self::Quadgram | Self::Junction => 0,
-            Self::Id => ID_SET,
+            Self::Id | Self::Token => ID_SET,
             Self::Number | Self::Word => 2,
         }
     }

@@ -45,8 +45,8 @@ fn of_line_filter(filter: &LineFilter) -> Option<String> {
     let is_short = text.len() < ID_BYTES && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
     (is_short && text.bytes().any(|byte| byte.is_ascii_digit())).then(|| {
         format!(
-            "`|= \"{text}\"` skips few blocks, because the text can be part of a longer word; if it is the value of a field, \
-             a filter such as `| json | FIELD=\"{text}\"` skips most blocks without it"
+            "`|= \"{text}\"` skips few blocks, because the text can be part of a longer word; search for the whole word \
+             with `|* \"{text}\"`, or for the value of a field, as in `| json | FIELD=\"{text}\"`"
         )
     })
 }

@@ -62,6 +62,8 @@ enum Place {
     Value,
     /// It comes after the first text, and before one of the others.
     Between(String, Vec<String>),
+    /// It is the field of an access log with this name.
+    Captured(String),
     /// It is in no text, but a label of the stream.
     Stream,
     /// The stage `fields` finds the label with this name in an unusual spelling, or within one of these wrappers.
@@ -197,7 +199,8 @@ fn extracted(stage: &Stage, line: Option<&Line>, name: &str) -> Option<Vec<Origi
             line.filter(|line| !line.is_changed)?;
             let hidden = part(Place::Hidden(name.to_owned(), wrappers(keys)))?;
             let members = [member(FieldSource::Json, name, false)?, member(FieldSource::Logfmt, name, false)?];
-            let captured = if access::NAMES.contains(&name) { part(Place::anywhere())? } else { Vec::new() };
+            let captured =
+                if access::NAMES.contains(&name) { part(Place::Captured(name.to_owned()))? } else { Vec::new() };
             Some(members.into_iter().chain(captured).chain(hidden).collect())
         }
         Stage::Pattern(pattern) if is_captured(pattern) => part(Place::of_capture(pattern, name, line?.is_part)),
@@ -255,7 +258,9 @@ impl Origin {
             }
             (Place::Stream, _) => self.text.or_stream_labels(Condition::Any(Vec::new())),
             (Place::Hidden(name, wrappers), _) => hidden(name, wrappers, &self.condition_on_texts(demand)),
-            (Place::Value | Place::Between(..), _) => self.text.or_stream_labels(self.condition_on_texts(demand)),
+            (Place::Value | Place::Between(..) | Place::Captured(_), _) => {
+                self.text.or_stream_labels(self.condition_on_texts(demand))
+            }
         }
     }
 
@@ -315,6 +320,7 @@ fn runs(condition: &Condition, is_kept: fn(u8) -> bool) -> Condition {
             let runs = text.split(|byte| !is_kept(*byte)).filter(|run| !run.is_empty());
             Condition::all(runs.take(RUNS_MAX).map(|run| Condition::Text(run.to_vec())))
         }
+        Condition::Token(_) => condition.clone(),
         Condition::StreamLabel(..) | Condition::Field(_) | Condition::Unusual(..) => Condition::ALWAYS,
     }
 }
@@ -335,7 +341,10 @@ impl Place {
     fn condition(&self, value: &str) -> Condition {
         match self {
             Self::Value | Self::Stream => Condition::Value(value.into()),
-            Self::Hidden(..) => Condition::Text(value.into()),
+            Self::Captured(name) | Self::Hidden(name, _) => {
+                let tokens = Condition::tokens(value, [false, access::LEADING.contains(&name.as_str())]);
+                Condition::all([tokens, Condition::Text(value.into())])
+            }
             Self::Between(before, ends) => {
                 Condition::any(ends.iter().map(|end| Condition::Text(format!("{before}{value}{end}").into())))
             }

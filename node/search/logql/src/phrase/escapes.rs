@@ -13,7 +13,7 @@ use logmesh_base::rows::Literal;
 use logmesh_template::regexes::LineRegex;
 use memchr::memmem;
 
-use super::Phrase;
+use super::{FOLDED, Phrase};
 
 /// The search for a phrase in the lines with one kind of escape.
 #[derive(Debug)]
@@ -104,7 +104,9 @@ impl Phrase<'_> {
             let texts = before.iter().flat_map(|before| after.iter().map(move |after| format!("{before}{run}{after}")));
             Condition::any(texts.map(|text| Condition::Text(text.into())))
         }));
-        Condition::any([usual].into_iter().chain(with_codes))
+        let tokens =
+            (!text.contains(FOLDED)).then(|| Condition::tokens(text, [self.is_open_before, self.is_open_after]));
+        Condition::all(tokens.into_iter().chain([Condition::any([usual].into_iter().chain(with_codes))]))
     }
 }
 

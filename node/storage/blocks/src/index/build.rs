@@ -3,19 +3,19 @@
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
-use logmesh_base::condition::{DECODINGS_MAX, FieldSource, Spelling};
-use logmesh_base::escapes::{has_escaped_letters, with_plain_letters};
+use logmesh_base::condition::{DECODINGS_MAX, FieldSource, Spelling, TOKEN_BYTES};
+use logmesh_base::escapes::{has_escaped_letters, with_plain_letters, without_backslashes};
 use logmesh_base::reading::{has_codes, has_lists, has_plain_pairs, is_object};
 use logmesh_base::varint::take_bytes;
-use memchr::{memchr, memchr2_iter};
+use memchr::{memchr, memchr2_iter, memmem};
 use twox_hash::XxHash3_64;
 
 use super::escapes::{changes_terms, decode, escaped_strings};
 use super::fields::{FieldRanges, FieldValues};
 use super::set::Set;
 use super::terms::{
-    FOLDED, GRAM_BITS, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, Wanted, address_hash, gram_key, hash, id_key,
-    junction_gram, key, kind_of_value,
+    FOLDED, GRAM_BITS, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, Wanted, address_hash, fraction_key, gram_key,
+    hash, id_key, junction_gram, key, kind_of_value,
 };
 use super::{Kind, SETS, Summary, VERSION, lacks};
 use crate::bytes::Values;
@@ -196,7 +196,7 @@ impl IndexBuilder {
         let others = [Kind::Trigram.set(), Kind::Word.set()];
         if others.iter().flat_map(|set| &self.sets[*set]).map(Vec::len).sum::<usize>() > SMALL_KEYS_MAX {
             others.iter().for_each(|set| self.sets[*set].iter_mut().for_each(Vec::clear));
-            self.summaries.iter_mut().for_each(|summary| summary.kinds &= Kind::Id.bit());
+            self.summaries.iter_mut().for_each(|summary| summary.kinds &= Kind::Id.bit() | Kind::Token.bit());
         }
     }
 
@@ -224,6 +224,10 @@ impl IndexBuilder {
             {
                 let decoded = decode(string);
                 self.add_part(&decoded);
+                // A search also reads the escapes of a string within this one that has no quotes.
+                if memmem::find(&decoded, br"\u00").is_some() {
+                    self.add_part(&without_backslashes(&decoded, |_| false));
+                }
                 if decodings > 1 {
                     self.add_strings(&decoded, decodings - 1);
                 }
@@ -270,6 +274,7 @@ struct Keys {
     lacks_junctions: bool,
     recent: Recent,
     ids: Vec<u32>,
+    tokens: Vec<u32>,
     numbers: Vec<u32>,
     words: Vec<u32>,
     /// Text that must still be scanned: values that are only the start of a word.
@@ -278,7 +283,7 @@ struct Keys {
 
 impl Keys {
     fn new() -> Self {
-        let (summary, grams, junctions, lacks_junctions, ids, numbers, words, scalars) = Default::default();
+        let (summary, grams, junctions, lacks_junctions, ids, tokens, numbers, words, scalars) = Default::default();
         let has_gram = vec![0; 2 << (GRAM_BITS - 6)].try_into().expect("the lengths are equal");
         Self {
             summary,
@@ -288,6 +293,7 @@ impl Keys {
             lacks_junctions,
             recent: Recent::new(),
             ids,
+            tokens,
             numbers,
             words,
             scalars,
@@ -315,10 +321,14 @@ impl Keys {
             add(Kind::Junction, &junctions, grams_max);
         }
         let numbers_max = NUMBERS_FREE + stored_bytes / STORED_BYTES_PER_NUMBER;
-        let lists = [(Kind::Id, &mut self.ids), (Kind::Number, &mut self.numbers), (Kind::Word, &mut self.words)];
-        for (kind, keys) in lists {
+        for (kind, keys, keys_max) in [
+            (Kind::Id, &mut self.ids, KEYS_MAX),
+            (Kind::Token, &mut self.tokens, TOKENS_FREE + stored_bytes / STORED_BYTES_PER_TOKEN),
+            (Kind::Number, &mut self.numbers, numbers_max),
+            (Kind::Word, &mut self.words, KEYS_MAX),
+        ] {
             sort(keys);
-            add(kind, keys, if kind == Kind::Number { numbers_max.min(KEYS_MAX) } else { KEYS_MAX });
+            add(kind, keys, keys_max.min(KEYS_MAX));
             keys.clear();
         }
         // Each set consists of sorted runs, which this sort merges.
@@ -375,6 +385,28 @@ impl Terms for Keys {
     }
 
     #[inline]
+    fn run(&mut self, text: &[u8], run: Range<usize>) {
+        let mut add = |key: u32| self.tokens.extend(self.recent.insert(u64::from(key) | 2 << 32).then_some(key));
+        let mut add_from = |start: usize| {
+            if TOKEN_BYTES.contains(&(run.end - start)) {
+                add(key(hash(text, start..run.end)));
+            }
+        };
+        match text[..run.start] {
+            // A word may follow an escape of any length, or the last letter of a colour code.
+            [.., b'%' | b'\\' | b'#'] => {
+                (run.start.max(run.end.saturating_sub(*TOKEN_BYTES.end()))..run.end).for_each(add_from)
+            }
+            [.., b'[' | b';' | b':' | b'?'] => {
+                let letter = text[run.clone()].iter().position(u8::is_ascii_alphabetic);
+                [0].into_iter().chain(letter.map(|at| at + 1)).for_each(|at| add_from(run.start + at));
+            }
+            [.., b'0'..=b'9', b'.'] if text[run.start].is_ascii_digit() => add(fraction_key(run.len().min(ID_BYTES))),
+            _ => add_from(run.start),
+        }
+    }
+
+    #[inline]
     fn number(&mut self, text: &[u8], token: Range<usize>) {
         let hash = hash(text, token);
         if self.recent.insert(hash) {
@@ -401,7 +433,7 @@ impl Terms for Keys {
             match kind_of_value(&text[word.clone()]) {
                 Some(Kind::Number) => self.numbers.push(key(hash)),
                 Some(Kind::Word) => self.words.push(key(hash)),
-                Some(Kind::Trigram | Kind::Quadgram | Kind::Junction | Kind::Id) | None => {}
+                Some(Kind::Trigram | Kind::Quadgram | Kind::Junction | Kind::Id | Kind::Token) | None => {}
             }
         }
         // The parser of JSON extracts the 12 of `{"a":12:30}` before it fails.
@@ -492,6 +524,10 @@ const KEYS_MAX: usize = 1 << 18;
 const GRAMS_USUAL: usize = 12_000;
 /// A block has keys for its numbers if it has this many bytes for each. They then take about 6 % of its size.
 const STORED_BYTES_PER_NUMBER: usize = 12;
+/// The same for short ids. With their copies in the index of a window, they then take about a sixth.
+const STORED_BYTES_PER_TOKEN: usize = 24;
+/// Number of short ids that even the smallest block may have keys for.
+const TOKENS_FREE: usize = 128;
 /// Average size from which the values of a field are probably text with shapes.
 const TEXT_BYTES_MIN: usize = 64;
 const RECENT_HASHES: usize = 1 << 12;

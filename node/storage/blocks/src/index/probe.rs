@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use logmesh_base::condition::{Condition, Field, FieldSource, Spelling};
+use logmesh_base::condition::{Condition, Field, FieldSource, Spelling, TOKEN_BYTES, Token};
 use memchr::memmem;
 
 use super::fields::id_of;
 use super::terms::{
-    FOLDED, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, address_hash, gram_key, hash, id_key, junction_gram, key,
-    kind_of_value,
+    FOLDED, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, address_hash, fraction_key, gram_key, hash, id_key,
+    junction_gram, key, kind_of_value,
 };
 use super::{ID_SET, Index, Indexed, Kind, lacks};
 
@@ -122,6 +122,7 @@ impl Compiler {
             Condition::Unusual(spelling, inner) => all([Test::Unusual(*spelling), self.compile(inner)]),
             Condition::Text(text) => self.text(text),
             Condition::Value(value) => self.text(&[b"\"", &value[..], b"\""].concat()),
+            Condition::Token(Token { text, may_follow_dot }) => self.token(text, *may_follow_dot),
             Condition::Field(field) => Test::Field(id_of(field), field.clone(), Box::new(self.name(field))),
         }
     }
@@ -154,6 +155,14 @@ impl Compiler {
             tests.extend(trigrams.map(|gram| self.key(Kind::Trigram, gram_key(gram))));
         }
         all(tests)
+    }
+
+    /// Returns the test for a short id.
+    fn token(&mut self, text: &[u8], may_follow_dot: bool) -> Test {
+        let own = key(hash(&[text, &[0; 16]].concat(), 0..text.len()));
+        let may_be_fraction = may_follow_dot && text.first().is_some_and(u8::is_ascii_digit);
+        let keys = [own].into_iter().chain(may_be_fraction.then(|| fraction_key(text.len())));
+        any(keys.map(|key| self.key(Kind::Token, key)))
     }
 
     fn key(&mut self, kind: Kind, key: u32) -> Test {
@@ -192,6 +201,12 @@ impl Terms for Part<'_> {
         }
         let inside = if token.len() >= ID_BYTES + ID_STRIDE - 1 { any((1..ID_STRIDE).map(key)) } else { ALWAYS };
         self.ids.push(any([all([Test::LongerId(token.len()), inside]), first]));
+    }
+
+    fn run(&mut self, text: &[u8], run: Range<usize>) {
+        if run.start > 0 && run.end < self.len && TOKEN_BYTES.contains(&run.len()) {
+            self.ids.push(self.compiler.token(&text[run.clone()], text[run.start - 1] == b'.'));
+        }
     }
 
     fn number(&mut self, text: &[u8], token: Range<usize>) {

@@ -20,6 +20,9 @@ pub(super) trait Terms {
     /// Receives a token of at least [`ID_BYTES`] bytes with a digit.
     fn id(&mut self, text: &[u8], token: Range<usize>);
 
+    /// Receives a run of at least five letters and digits of ASCII that has a digit within 16 bytes.
+    fn run(&mut self, text: &[u8], run: Range<usize>);
+
     /// Receives a shorter token of at least six digits that is not a fraction.
     fn number(&mut self, text: &[u8], token: Range<usize>);
 
@@ -61,6 +64,8 @@ struct Classes {
     /// The bytes that are not part of words.
     delimiters: u64,
     spaces: u64,
+    /// The letters and digits of ASCII.
+    ascii: u64,
 }
 
 impl Scanner {
@@ -84,6 +89,7 @@ impl Scanner {
                 continue;
             }
             let long = self.find_tokens(&chunk, terms);
+            self.find_runs(&chunk, terms);
             self.find_addresses(&chunk, terms);
             self.find_junctions(&chunk, terms);
             // The sum carries the bit after each opener to the end of the gap that follows it.
@@ -153,6 +159,22 @@ impl Scanner {
     }
 
     #[inline(always)]
+    fn find_runs(&self, chunk: &Chunk<'_>, terms: &mut impl Terms) {
+        let ascii = chunk.ahead(|classes| classes.ascii);
+        // Each step carries the digits twice as far back within their runs.
+        let (mut before_digit, mut joined) = (chunk.ahead(|classes| classes.digits), ascii);
+        for distance in [1, 2, 4, 8] {
+            before_digit |= joined & before_digit >> distance;
+            joined &= joined >> distance;
+        }
+        let two = ascii & ascii >> 1;
+        let starts = (two & two >> 2 & ascii >> 4 & before_digit) as u64 & !chunk.behind(|classes| classes.ascii);
+        for start in bits(starts).map(|bit| chunk.start + bit) {
+            terms.run(&self.text, start..self.end_of(start, |classes| !classes.ascii));
+        }
+    }
+
+    #[inline(always)]
     fn find_addresses(&self, chunk: &Chunk<'_>, terms: &mut impl Terms) {
         let digits = chunk.ahead(|classes| classes.digits);
         let dots = chunk.ahead(|classes| classes.dots) & digits >> 1;
@@ -208,13 +230,15 @@ impl Classes {
             let bit = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
             let (is_space, is_opener) = (byte <= b' ', (byte == b'"') | (byte == b'='));
             let is_bracket = (byte.wrapping_sub(b'[') < 3) | (byte == b'{') | (byte == b'}');
-            *flags = bit(((byte | 0x20).wrapping_sub(b'a') < 26) | (byte >= 0x80), 1)
-                | bit(byte.wrapping_sub(b'0') < 10, 2)
+            let (is_letter, is_digit) = ((byte | 0x20).wrapping_sub(b'a') < 26, byte.wrapping_sub(b'0') < 10);
+            *flags = bit(is_letter | (byte >= 0x80), 1)
+                | bit(is_digit, 2)
                 | bit(byte == b'.', 4)
                 | bit(is_opener, 8)
                 | bit(is_space | (byte == b':'), 16)
                 | bit(is_space | is_opener | is_bracket | (byte == b','), 32)
-                | bit(byte == b' ', 64);
+                | bit(byte == b' ', 64)
+                | bit(is_letter | is_digit, 128);
         }
         // Transposes the bits of each word, and then the bytes of all words (H. S. Warren, Hacker's Delight, section 7-3).
         let mut words: [u64; 8] = std::array::from_fn(|at| u64::from_le_bytes(flags.as_chunks().0[at]));
@@ -232,8 +256,8 @@ impl Classes {
                 words[at + step] ^= swapped;
             }
         }
-        let [letters, digits, dots, openers, gaps, delimiters, spaces, _] = words;
-        Self { letters, digits, dots, openers, gaps, delimiters, spaces }
+        let [letters, digits, dots, openers, gaps, delimiters, spaces, ascii] = words;
+        Self { letters, digits, dots, openers, gaps, delimiters, spaces, ascii }
     }
 }
 
@@ -298,6 +322,11 @@ pub(super) fn key(hash: u64) -> u32 {
 /// Returns the key of a gram.
 pub(super) fn gram_key(gram: u32) -> u32 {
     key(mix(mix(u64::from(gram))))
+}
+
+/// Returns the key that stands for all fractions of this length. Times have too many to give each its own.
+pub(super) fn fraction_key(len: usize) -> u32 {
+    gram_key(len as u32)
 }
 
 /// Returns the junction at `start` as a gram that no letters have. Ignores the case.

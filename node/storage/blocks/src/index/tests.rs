@@ -100,6 +100,34 @@ fn ids_values_addresses_and_words_exclude_most_blocks() {
 }
 
 #[test]
+fn a_short_id_excludes_most_blocks_wherever_it_stands() {
+    let token = |_: &str| Condition::tokens("a04000", [false; 2]);
+    // The keys may take only a share of a block, so each line has random letters.
+    let noise = |seed: u64| {
+        let letter = |at: u64| char::from(b'g' + (XxHash3_64::oneshot(&(seed ^ at).to_le_bytes()) % 20) as u8);
+        String::from_iter((0..200).map(letter))
+    };
+    for before in ["by ", "q=x%20", "x\\n", "x#012", "\x1b[1;31m", "用户", "v1."] {
+        check(|number, seed| format!("12:00:07.{number:06} {before}a{number:05}, {}", noise(seed)), token);
+    }
+    // The fraction of a time is a word, too.
+    let times = Stored::new(
+        &blocks(|number, seed| format!("12:00:07.{number:06} order-{} {}", 100_000 + number, noise(seed))),
+        false,
+    );
+    assert!(times.candidates(&Condition::tokens("004000", [false; 2])).contains(&13));
+    assert_eq!(times.candidates(&Condition::tokens("order-104000", [false; 2])), [13]);
+}
+
+#[test]
+fn a_letter_that_is_escaped_twice_is_found() {
+    check(
+        |number, _| format!(r#"{{"msg":"{}"}}"#, if number == 4000 { r"arom\\u0061" } else { "rome" }),
+        |_| text("aroma"),
+    );
+}
+
+#[test]
 fn the_keys_of_release_393e3fe_exclude_no_block() {
     // Its blocks have no bits for spellings. Neither does this one, which has both.
     let mut stored = Stored::new(&[vec!["\x1b[31mred a='b c' d=[e f]".to_owned()]], false);

@@ -79,7 +79,7 @@ impl<'a> Sieve<'a> {
                 self.keeps_codes = true;
                 return Some(Test::Any(Vec::new()));
             }
-            Condition::Field(_) => return Some(Test::All(Vec::new())),
+            Condition::Field(_) | Condition::Token(_) => return Some(Test::All(Vec::new())),
             Condition::Text(text) => text.strip_suffix(b"\n").unwrap_or(text).to_ascii_lowercase(),
             Condition::Value(text) => text.to_ascii_lowercase(),
         };

@@ -98,6 +98,7 @@ fn add_labels<'a>(
         Condition::StreamLabel(..)
         | Condition::Text(_)
         | Condition::Value(_)
+        | Condition::Token(_)
         | Condition::Field(_)
         | Condition::Unusual(..) => {}
     }

@@ -32,7 +32,7 @@ impl Search<'_> {
             Condition::Field(field) => (!marks_admit_field(marks, field)).then(Vec::new),
             Condition::Unusual(spelling, inner) if marks_admit_spelling(marks, *spelling) => self.streams(inner),
             Condition::Unusual(..) => Some(Vec::new()),
-            Condition::StreamLabel(_, None) | Condition::Text(_) | Condition::Value(_) => None,
+            Condition::StreamLabel(_, None) | Condition::Text(_) | Condition::Value(_) | Condition::Token(_) => None,
         }
     }
 
