@@ -38,9 +38,9 @@ bench-archive-reading: setup ## searches of three nodes in lines that only the a
 bench-backup: setup-tests ## a backup and a restore, against copying the same bytes
 	LOGMESH_TEST_GB=$(or $(GB),1) $(E2E) backup::speed:: -- --ignored --nocapture
 
-bench-cluster: $(BUILD_PACKED) ## questions about 3,000 pods, busy and for a month (VICTORIALOGS=FILE, BASELINE=FILE, ARGS=--help)
+bench-cluster: $(PEERS_PYTHON)/installed $(BUILD_PACKED) ## questions about 3,000 pods, busy and for a month (VICTORIALOGS=FILE, BASELINE=FILE, ARGS=--help)
 	@mkdir -p $(TARGET)/tmp
-	@python3 -B $(PEERS)/pods.py $(SYSTEMS) $(ARGS)
+	@$(PEERS_PYTHON)/bin/python -B $(PEERS)/pods.py $(SYSTEMS) $(ARGS)
 
 bench-entry: setup-tests ## disk and searches in a mesh of six nodes, one of which receives all logs
 	$(E2E) balance:: -- --ignored --nocapture

@@ -33,7 +33,7 @@ class Query:
     counts_groups: bool = False
     # Whether the spellings are the name of a label, whose values are listed.
     lists_values: bool = False
-    # A search in words for the same lines.
+    # What a user types for the same answer: a search or a question. With a step, it is the page's histogram.
     words: str = ""
     # Whether the reads of a cold run have a bound.
     takes_few_reads: bool = False

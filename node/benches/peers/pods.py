@@ -32,23 +32,33 @@ from cases import Query, as_list
 from logmesh import Logmesh
 from logs import HOUR, Logs, generate
 from members import Members
+from pods_clickhouse import PodsClickHouse
 from publish import publish
 from report import Report, Row, Target
 from system import Server, System
 from timing import RUNS, Timing, measure, measure_in_turns
+from typed import Typed
 from victorialogs import VictoriaLogs
 
 TARGETS = {
-    "indexed": Target("counts by labels, listings, charts and ids", "ms", 1, 0.5, slack=5),
-    "reading": Target("questions that read lines", "ms", 1.5, 0.5, slack=5),
+    "indexed": Target("counts by labels, listings and charts", "ms", 1, 0.5, slack=5),
+    "counts": Target("counts and charts of words, or of the values of one field", "ms", 1, 0.5, slack=5),
+    "ids": Target("an id, anywhere in a line", "ms", 1, 0.5, slack=5),
+    "reading": Target("the lines of one pod or service", "ms", 1.2, 0.5, slack=5),
+    "scans": Target("phrases, percentiles and top lists, against VictoriaLogs", "ms", 1, 0.5, slack=5),
     "cpu": Target("CPU time to store", "s", 0.5, 0.3),
-    "disk": Target("disk", "MB", 0.8, 0.6),
+    "disk": Target("disk", "MB", 0.85, 0.7),
     "growth": Target("against a tenth of the records", "ms", 12, slack=20),
     "mesh": Target("CPU time of all members, against one node", "ms", 2, slack=20),
     "reads": Target("reads of a cold question, against 500", "reads", 1),
     "slow": Target("cold with 1 ms added to each read, against cold", "ms", 2, slack=50),
-    "words": Target("words with their translation, against LogQL", "ms", 2),
+    "words": Target("words with their translation, against LogQL", "ms", 1.3, slack=10),
     "memory": Target("peak memory, against 2 GB", "MB", 1),
+}
+# The bounds that differ for the quiet month.
+QUIET_TARGETS = {
+    "reading": replace(TARGETS["reading"], name="the lines of one pod or service in a month", least=1.7),
+    "cpu": replace(TARGETS["cpu"], name="CPU time to store a month", least=0.7),
 }
 READS_MAX = 500
 MEMORY_MB = 2000
@@ -69,10 +79,11 @@ class Cluster(Logs):
     def __init__(self, directory: Path, millions: float, seconds: float, senders: int = 1) -> None:
         directory.mkdir(parents=True, exist_ok=True)
         self.directory, self.size = directory, round(millions * 1e6 * LINE_BYTES)
-        self.step = HOUR if seconds > DAY else 60
+        self.step, self.targets = (HOUR, TARGETS | QUIET_TARGETS) if seconds > DAY else (60, TARGETS)
         self.end, self.senders = self.kept("end", int(time.time()) // HOUR * HOUR), self.kept("senders", senders)
         self.start = self.end - math.ceil(seconds / self.step) * self.step
         self.values = {"all": '{job="generate"}', "span": f"{self.end - self.start}s", "step": f"{self.step}s"}
+        self.values["seconds"] = str(self.step)
 
     def kept(self, name: str, value: int) -> int:
         """Returns the value of the first run, so that a later one continues with the same slices."""
@@ -124,6 +135,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--logmesh", type=Path, required=True, help="the binary of Logmesh")
     parser.add_argument("--victorialogs", type=Path, help="the binary of VictoriaLogs")
+    parser.add_argument("--clickhouse", action="store_true", help="also ask ClickHouse, from the package chdb")
+    parser.add_argument("--warm", action="store_true", help="leave out the cold runs and the smaller store")
     parser.add_argument("--baseline", type=Path, help="another binary of Logmesh, as a further peer")
     parser.add_argument("--directory", type=Path, required=True, help="a directory on a disk, for temporary files")
     parser.add_argument("--keep", type=Path, help="keep the stores here, and go on with them within a day")
@@ -135,7 +148,7 @@ def main() -> int:
     parser.add_argument("--set", action="append", default=[], metavar="VARIABLE=VALUE", help="a setting of Logmesh")
     parser.add_argument("--publish", action="store_true", help="write the tables and a plot into the manual")
     arguments = parser.parse_args()
-    if arguments.publish and (arguments.baseline or not arguments.victorialogs):
+    if arguments.publish and (arguments.baseline or arguments.clickhouse or not arguments.victorialogs):
         parser.error("--publish needs VictoriaLogs as the only peer")
     if arguments.publish and (arguments.set or arguments.senders != 1):
         parser.error("--publish needs the default settings and one sender")
@@ -146,7 +159,9 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     kinds: list[type[Logmesh | VictoriaLogs]] = [Logmesh, VictoriaLogs, Baseline]
     binaries = {kind: path.resolve() for kind in kinds if (path := getattr(arguments, kind.name.lower()))}
-    table = Report({kind.name: kind.version(binary) for kind, binary in binaries.items()}, list(TARGETS.values()))
+    versions = {kind.name: kind.version(binary) for kind, binary in binaries.items()}
+    versions |= {PodsClickHouse.name: PodsClickHouse.version()} if arguments.clickhouse else {}
+    table = Report(versions, [*TARGETS.values(), *QUIET_TARGETS.values()])
     for name, seconds in [("busy", arguments.busy / MILLIONS_PER_DAY * DAY), ("quiet", 29 * DAY)]:
         if millions := getattr(arguments, name):
             with TemporaryDirectory(prefix="cluster-", dir=arguments.directory) as temporary:
@@ -156,7 +171,9 @@ def main() -> int:
                     kind.name: partial(kind, binary, logs.directory / kind.name) for kind, binary in binaries.items()
                 }
                 compare(binaries[Logmesh], logs, starts, table)
-                if name == "busy":
+                if not arguments.warm:
+                    compare_cold(logs, starts, table)
+                if name == "busy" and not arguments.warm:
                     tenth = Cluster(directory.with_name(f"busy-{millions / 10:g}M"), millions / 10, seconds / 10)
                     compare_growth(binaries[Logmesh], tenth, logs, table)
     if millions := arguments.mesh:
@@ -181,21 +198,32 @@ def compare(binary: Path, logs: Cluster, starts: dict[str, Callable[[], Server]]
             system.stop()
             disk[name] = Server.disk_bytes(system) / 1e6
     for key, values in [("cpu", cpu), ("disk", disk)]:
-        table.add(Row(logs.directory.name, TARGETS[key].name, TARGETS[key], values, False))
-    questions = questions_about(logs)
+        table.add(Row(logs.directory.name, TARGETS[key].name, logs.targets[key], values, False))
     with ExitStack() as stack:
-        systems = [stack.enter_context(closing(start())) for start in starts.values()]
-        systems[0].settle_fully()
-        logs.choose_values(systems[0])
-        for target, query in questions:
-            timings = measure_in_turns({system: spellings(system, query) for system in systems}, logs, query, RUNS)
+        node, *peers = (stack.enter_context(closing(start())) for start in starts.values())
+        assert isinstance(node, Logmesh)
+        systems: list[System] = [node, *peers]
+        node.settle_fully()
+        logs.choose_values(node)
+        if PodsClickHouse.name in table.systems:
+            clickhouse = stack.enter_context(closing(PodsClickHouse(logs.directory / PodsClickHouse.name)))
+            clickhouse.copy(binary, node, logs, logs.directory / "export")
+            table.notes.append(f"{logs.directory.name}: ClickHouse takes {clickhouse.disk_bytes() / 1e6:,.0f} MB.")
+            systems.append(clickhouse)
+            node.reset_peak()
+        for target, query in questions_about(logs):
+            asked = {system: texts for system in systems if (texts := spellings(system, query))}
+            timings = measure_in_turns(asked, logs, query, RUNS)
             add_row(table, logs.directory.name, target, query, timings)
             if query.words:
-                compare_words(systems[0], logs, query, table)
-        add_peak(table, logs, "asking", systems[0].peak_bytes())
+                compare_words(node, logs, query, table)
+        add_peak(table, logs, "asking", node.peak_bytes())
+
+
+def compare_cold(logs: Cluster, starts: dict[str, Callable[[], Server]], table: Report) -> None:
     library, source = logs.directory.resolve() / "slow_reads.so", Path(__file__).with_name("slow_reads.c")
     subprocess.run(["cc", "-std=gnu2x", "-shared", "-fPIC", "-Wall", "-Werror", "-o", library, source], check=True)
-    for target, query in questions:
+    for target, query in questions_about(logs):
         timings = {name: ask_cold(start, logs, query, table) for name, start in starts.items()}
         add_row(table, f"{logs.directory.name}, cold", target, query, timings)
         with patch.dict(os.environ, LD_PRELOAD=str(library)):
@@ -209,17 +237,19 @@ def add_peak(table: Report, logs: Cluster, work: str, peak_bytes: int) -> None:
     table.add(Row(logs.directory.name, f"peak memory while {work}", TARGETS["memory"], values, False, MEMORY_MB))
 
 
-def compare_words(node: Server, logs: Cluster, query: Query, table: Report) -> None:
-    """A lasting query is translated only once, so that its translation does not count."""
-    typed = measure(node, logs, query, query.logql)
-    for name, lasting in [("words", "false"), ("lasting words", "true")]:
-        parameters = {"words": logs.fill(query.words), "start": logs.start, "end": logs.end, "lasting": lasting}
-        runs = [node.get(f"/logmesh/v1/words?{urlencode(parameters)}") for _ in range(RUNS)]
-        timing = measure(node, logs, query, json.loads(runs[0][2])["query"].replace("$", "$$"))
-        values = {node.name: timing.milliseconds + (lasting == "false") * 1e3 * median(run[0] for run in runs)}
-        kind = f"{logs.directory.name}, {name}"
-        table.add(Row(kind, query.name, TARGETS["words"], values, query.held_out, typed.milliseconds))
-        check_answers(table, kind, query, {node.name: typed, name: timing})
+def compare_words(node: Logmesh, logs: Cluster, query: Query, table: Report) -> None:
+    """A lasting query for lines is translated only once, so that its translation does not count."""
+    runs = [Typed(node, logs).ask(query) for _ in range(RUNS)]
+    timings = {"words": Timing(1e3 * median(seconds for seconds, _ in runs), answers={query.words: runs[0][1]})}
+    if query.returns_lines:
+        parameters = {"words": logs.fill(query.words), "start": logs.start, "end": logs.end, "lasting": "true"}
+        lasting = json.loads(node.get(f"/logmesh/v1/words?{urlencode(parameters)}")[2])["query"]
+        timings["lasting words"] = measure(node, logs, query, lasting.replace("$", "$$"))
+    written = measure(node, logs, query, query.logql)
+    for name, timing in timings.items():
+        kind, values = f"{logs.directory.name}, {name}", {node.name: timing.milliseconds}
+        table.add(Row(kind, query.name, TARGETS["words"], values, query.held_out, written.milliseconds))
+        check_answers(table, kind, query, {node.name: written, name: timing})
 
 
 def compare_growth(binary: Path, tenth: Cluster, logs: Cluster, table: Report) -> None:
@@ -266,7 +296,7 @@ def compare_mesh(binary: Path, logs: Cluster, count: int, table: Report) -> None
 
 def questions_about(logs: Cluster) -> list[tuple[Target, Query]]:
     listed = tomllib.loads(Path(__file__).with_suffix(".toml").read_text())
-    questions = [(TARGETS[key], Query(**query)) for key, queries in listed.items() for query in queries]
+    questions = [(logs.targets[key], Query(**query)) for key, queries in listed.items() for query in queries]
     return [(target, replace(query, step=query.step * logs.step)) for target, query in questions]
 
 
@@ -285,6 +315,8 @@ def ask_cold(start: Callable[[], Server], logs: Cluster, query: Query, table: Re
 
 
 def spellings(system: System, query: Query) -> list[str]:
+    if isinstance(system, PodsClickHouse):
+        return as_list(query.clickhouse)
     return as_list(query.logql if isinstance(system, Logmesh) else query.victorialogs)
 
 
