@@ -53,7 +53,7 @@ pub struct WordSearch<'a> {
     notes: Vec<String>,
     /// The completeness of all queries so far.
     completeness: Completeness,
-    /// Receives that of each query which has missed records.
+    /// Collects the completeness of the queries that have missed records.
     gaps: Arc<Mutex<Completeness>>,
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct Cell {
     pub(crate) count: u32,
 }
 
-/// A new tally, with what its rows have shown.
+/// A new tally, with the sizes and levels that were found while counting.
 pub(crate) struct Tallied {
     pub(crate) tally: Tally,
     /// The size of the lines in each cell, as varints.

@@ -75,7 +75,7 @@ pub struct Column {
     pub aggregate: Option<Aggregate>,
     /// The seconds that a plain 1 means.
     pub scale: Option<f64>,
-    /// What it measures.
+    /// The kind of quantity in the column, if a name reveals it.
     pub dimension: Option<Dimension>,
     /// Whether its cells are texts, even if they look like numbers.
     pub is_text: bool,

@@ -26,7 +26,7 @@ pub struct Measure {
     pub into: Slot,
     /// The seconds that a plain 1 means among durations.
     pub scale: Option<f64>,
-    /// What the argument measures.
+    /// The kind of quantity in the argument, if its name reveals it.
     pub dimension: Option<Dimension>,
     /// The unit of the result, once a scan has found several. Values that do not fit it are left out.
     pub unit: Option<Unit>,

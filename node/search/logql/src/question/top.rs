@@ -21,7 +21,7 @@ pub struct Order {
     pub is_descending: bool,
     /// The seconds that a plain 1 means.
     pub scale: Option<f64>,
-    /// What the column measures.
+    /// The kind of quantity in the column, if a name reveals it.
     pub dimension: Option<Dimension>,
 }
 

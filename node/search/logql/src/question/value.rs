@@ -33,7 +33,7 @@ pub enum Unit {
     Share,
 }
 
-/// What a field measures, as its name tells.
+/// The kind of quantity in a field. It is inferred from the name of the field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Dimension {
     /// A duration, so `5m` is minutes.

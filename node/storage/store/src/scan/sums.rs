@@ -95,7 +95,7 @@ impl<'a> Sums<'a> {
         (*times, *count) = ([times[0].min(first), times[1].max(last)], *count + group.count);
     }
 
-    /// Returns one row for each group. With `needs_ends`, its last entry is another.
+    /// Returns one row for each group. With `needs_ends`, the last entry of a group gets a row of its own.
     fn finish(self, needs_ends: bool) -> Rows {
         let mut rows = Rows::default();
         for Group { labels, times, count } in self.groups {
