@@ -60,7 +60,7 @@ fn flags() -> Vec<&'static str> {
 /// Returns a directory next to those of the profiles. Its name depends on the version of RocksDB and on the flags.
 fn library_directory(sources: &Path, flags: &[&str]) -> PathBuf {
     let mut hasher = DefaultHasher::new();
-    (sources.file_name(), flags, COLD, variable("TARGET")).hash(&mut hasher);
+    (sources.file_name(), flags, COLD, CHECKSUM_UNIT, variable("TARGET")).hash(&mut hasher);
     COMPILER_SETTINGS.map(env::var_os).hash(&mut hasher);
     let out = PathBuf::from(variable("OUT_DIR"));
     let profile = out.ancestors().find(|path| path.ends_with("build")).and_then(Path::parent);
@@ -70,7 +70,7 @@ fn library_directory(sources: &Path, flags: &[&str]) -> PathBuf {
 fn compile(sources: &Path, flags: &[&str], objects: &Path) -> io::Result<()> {
     let list = fs::read_to_string(sources.join("rocksdb_lib_sources.txt"))?;
     // The crate has a generated version of this file.
-    let files = list.split_whitespace().filter(|file| *file != "util/build_version.cc");
+    let files = list.split_whitespace().filter(|file| !["util/build_version.cc", CHECKSUM].contains(file));
     let (cold, hot): (Vec<&str>, _) = files.partition(|file| COLD.iter().any(|directory| file.starts_with(directory)));
     let mut build = cc::Build::new();
     for include in ["rocksdb/include", "rocksdb", "rocksdb/third-party/gtest-1.8.1/fused-src"] {
@@ -80,6 +80,8 @@ fn compile(sources: &Path, flags: &[&str], objects: &Path) -> io::Result<()> {
     build.cpp(true).debug(false).flags(flags).warnings(false).cargo_metadata(false).out_dir(objects);
     let cold = build.clone().opt_level(0).files(write_units(objects, "cold", &cold)?).compile_intermediates();
     build.opt_level(2).file(sources.join("build_version.cc")).files(write_units(objects, "hot", &hot)?);
+    fs::write(objects.join("checksum.cc"), CHECKSUM_UNIT)?;
+    build.file(objects.join("checksum.cc"));
     // The linker keeps the first copy of an inline function. The added objects come last, so that copy is optimised.
     build.objects(cold).compile("rocksdb");
     Ok(())
@@ -100,6 +102,30 @@ fn variable(name: &str) -> String {
 
 const LIBRARY: &str = "librocksdb.a";
 const COMPILER_SETTINGS: [&str; 2] = ["CXX", "CXXFLAGS"];
+
+const CHECKSUM: &str = "util/crc32c.cc";
+/// Takes the place of [`CHECKSUM`]. On x86, RocksDB uses the instruction for CRC-32C only if the whole build may require it.
+const CHECKSUM_UNIT: &str = r#"
+#include "util/crc32c.h"
+#if defined(__x86_64__) && !defined(__SSE4_2__)
+#define Extend ExtendInSoftware
+#include "util/crc32c.cc"
+#undef Extend
+namespace rocksdb::crc32c {
+[[gnu::target("sse4.2")]] static uint32_t ExtendInHardware(uint32_t before, const char* bytes, size_t size) {
+  uint64_t sum = ~before;
+  for (; size >= 8; bytes += 8, size -= 8) sum = __builtin_ia32_crc32di(sum, DecodeFixed64(bytes));
+  for (; size > 0; ++bytes, --size) sum = __builtin_ia32_crc32qi(sum, *bytes);
+  return ~sum;
+}
+uint32_t Extend(uint32_t before, const char* bytes, size_t size) {
+  return (__builtin_cpu_supports("sse4.2") ? ExtendInHardware : ExtendInSoftware)(before, bytes, size);
+}
+}
+#else
+#include "util/crc32c.cc"
+#endif
+"#;
 
 /// Larger units save more time, but the compiler needs more memory.
 const FILES_PER_UNIT: usize = 31;
