@@ -96,6 +96,16 @@ class Incident:
                 yield from with_first(question.name, runs)
             check(fleet, load.stored(outcomes))
 
+    def pool(self, program: Program) -> Figures:
+        """Measures how many single records three nodes take from the sender's 64 connections."""
+        load = self.load(1, 3_000, 20)
+        with program.start(3) as fleet:
+            begun = time.monotonic()
+            outcomes = load.send(fleet.servers, self.lines, 0)
+            yield "pushes stored in a second", load.stored(outcomes) / (time.monotonic() - begun)
+            yield from delays(outcomes)
+            check(fleet, load.stored(outcomes))
+
     def peak(self, program: Program, *, is_balanced: bool) -> Figures:
         """Measures counts of the last 30 seconds while three nodes take the peak of the mission."""
         load = self.load(100, 36_000, 45, is_balanced=is_balanced)
@@ -199,7 +209,7 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=3, help="the runs of each measurement")
     parser.add_argument("--seconds", type=int, help="the duration of all loads")
     parser.add_argument("--scale", type=float, default=1, help="a factor for all rates and sizes")
-    parser.add_argument("parts", nargs="*", help="some of pushes, copies, peak, burst, healthy, slow and refresh")
+    parser.add_argument("parts", nargs="*", help="some of pushes, copies, pool, peak, burst, healthy, slow, refresh")
     arguments = parser.parse_args()
     # An exit stops the systems and deletes their files.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
@@ -221,6 +231,7 @@ def parts(incident: Incident) -> Iterator[tuple[str, str, Callable[[Program], Fi
         for records, rate in [(1, 1500), (10, 10_000), (100, 36_000)]:
             title = f"a mesh of {nodes}, {rate * incident.scale:.0f} records a second, {records} a push"
             yield part, title, partial(incident.small, nodes, records, rate)
+    yield "pool", f"three nodes, {3_000 * incident.scale:.0f} pushes of one record a second", incident.pool
     yield "peak", "the peak, each stream on one node", partial(incident.peak, is_balanced=False)
     yield "peak", "the peak behind a load balancer", partial(incident.peak, is_balanced=True)
     for rate in (120_000, 360_000):

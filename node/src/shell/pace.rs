@@ -3,6 +3,7 @@
 //!
 //! Waiting must not slow down clients that send their next push only after the answer. Their pushes arrive soon after a
 //! group, so groups wait only while pushes also arrive later. One such client among others is recognised by its stream.
+//! A pool of connections is recognised by a pause, which begins when all of them wait.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -27,6 +28,8 @@ pub(super) struct Pace {
 struct Group {
     pushes: usize,
     bytes: usize,
+    /// When its first and its last push arrived.
+    arrivals: Option<(Instant, Instant)>,
     /// Whether waiting has gained a push that is no reaction to an answer.
     has_gained: bool,
     /// Whether a client waits for its answer before it sends more.
@@ -56,11 +59,13 @@ impl Pace {
         next.is_urgent |= streak >= STREAK_MIN;
         next.has_gained |= next.pushes > 0 && now - self.began >= SOON;
         (next.pushes, next.bytes) = (next.pushes + 1, next.bytes + bytes);
+        next.arrivals.get_or_insert((now, now)).1 = now;
     }
 
     /// Returns until when the waiting pushes wait for more, or `None` if their group begins now.
     pub(super) fn waits_until(&self, now: Instant) -> Option<Instant> {
         let (end, Group { pushes, bytes, is_urgent, .. }) = (self.began + self.wait_max, &self.next);
+        let end = self.next.stalls_at().map_or(end, |stall| stall.min(end));
         let may_wait = *pushes > 0 && *bytes < FULL_BYTES && !is_urgent;
         (may_wait && now < end && (self.credit > 0 || self.is_probing())).then_some(end)
     }
@@ -81,6 +86,18 @@ impl Pace {
     }
 }
 
+impl Group {
+    /// Returns when the pause after the last push is too long to be chance. Returns `None` while there are too few pushes to tell.
+    fn stalls_at(&self) -> Option<Instant> {
+        let (first, last) = self.arrivals.filter(|_| self.pushes >= STALL_PUSHES_MIN)?;
+        Some(last + (last - first) * STALL_GAPS / self.pushes as u32)
+    }
+}
+
+/// Number of mean gaps between pushes after which their senders probably all wait.
+const STALL_GAPS: u32 = 6;
+/// Number of pushes from which their mean gap is known well enough.
+const STALL_PUSHES_MIN: usize = 8;
 /// A push within this time after the beginning of a group may be a reaction to its answer.
 const SOON: Duration = Duration::from_millis(20);
 /// Time between two groups that wait without credit. By default, a single client loses at most 4 % of its time to them.
@@ -159,6 +176,16 @@ mod tests {
             check_speed(Clients { pause: 2, keep_their_streams: true, ..ONE }, (rate, 1_000));
             check_speed(Clients { pause: 2, bytes: FULL_BYTES, ..ONE }, (rate, 1_000));
         }
+    }
+
+    #[test]
+    fn a_group_begins_when_a_pool_of_connections_is_used_up() {
+        let start = Instant::now();
+        let (mut pace, at) =
+            (Pace::new(start, Duration::from_millis(40)), |millis| start + Duration::from_millis(millis));
+        pace.credit = CREDIT_MAX;
+        (0..21).for_each(|push| pace.on_push(at(push), push, 300));
+        assert_eq!([22, 26].map(|millis| pace.waits_until(at(millis)).is_some()), [true, false]);
     }
 
     #[test]
