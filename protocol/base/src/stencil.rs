@@ -15,6 +15,11 @@ impl Letters {
     pub fn has_all(self, other: Self) -> bool {
         other.0 & !self.0 == 0
     }
+
+    /// Returns the letters of both sets.
+    pub fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
 }
 
 /// Appends the stencil of a text. Adds the letters of its ids to `lost`.

@@ -79,6 +79,14 @@ pub fn take_bytes<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], VarintError> {
     Ok(bytes)
 }
 
+/// Returns the names and values of canonical labels or metadata, without checking that they are UTF-8. Stops at an incomplete pair.
+#[inline]
+pub fn pairs(mut input: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> + Clone {
+    std::iter::from_fn(move || {
+        if input.is_empty() { None } else { Some((take_bytes(&mut input).ok()?, take_bytes(&mut input).ok()?)) }
+    })
+}
+
 /// Takes length-prefixed UTF-8 text from the front of `input`.
 #[inline]
 pub fn take_str<'a>(input: &mut &'a [u8]) -> Result<&'a str, VarintError> {

@@ -2,7 +2,7 @@
 //! fingerprints are.
 
 use logmesh_base::record::{DETECTED_LEVEL, Labels};
-use logmesh_base::varint::take_bytes;
+use logmesh_base::varint::pairs;
 use twox_hash::XxHash3_64;
 
 use crate::pipeline::bare_name;
@@ -19,8 +19,8 @@ impl Fingerprint {
     pub const NONE: Self = Self(0);
 
     /// Returns the fingerprint of stored metadata.
-    pub fn of(mut metadata: &[u8]) -> Self {
-        Self::of_pairs(std::iter::from_fn(|| Some((take_bytes(&mut metadata).ok()?, take_bytes(&mut metadata).ok()?))))
+    pub fn of(metadata: &[u8]) -> Self {
+        Self::of_pairs(pairs(metadata))
     }
 
     /// Returns the fingerprint of the metadata in a result, provided that no stage has changed it. In a result, the names

@@ -194,7 +194,7 @@ impl Pipeline {
 
     /// Returns whether [`Pipeline::keeps`] needs any of this metadata.
     pub(crate) fn reads_metadata(&self, metadata: &[u8]) -> bool {
-        labels::raw_pairs(metadata).any(|(name, _)| self.wanted_metadata.may_depend_on(name))
+        logmesh_base::varint::pairs(metadata).any(|(name, _)| self.wanted_metadata.may_depend_on(name))
     }
 
     /// Returns whether the stages or their caller may depend on a label of the stream.

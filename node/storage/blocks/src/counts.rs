@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use logmesh_base::rows::{KeptValue, Shorten, Template};
-use logmesh_base::varint::{put_bytes, put_u64, take_bytes, take_u64};
+use logmesh_base::varint::{pairs, put_bytes, put_u64, take_bytes, take_u64};
 
 use crate::block::Block;
 use crate::codes::Coded;
@@ -35,6 +35,19 @@ pub struct CellCount {
     pub cell: usize,
     /// The number of rows.
     pub count: u32,
+}
+
+/// The counts of one value of a column.
+#[derive(Clone, Copy)]
+pub struct CountedValue<'a> {
+    /// The stored form of the shape or the table. Equal ones have the same columns.
+    pub shape: &'a [u8],
+    /// The index of the column.
+    pub column: u32,
+    /// The stored form of the value.
+    pub value: &'a [u8],
+    /// The input of [`decode_counts`].
+    pub counts: &'a [u8],
 }
 
 impl<'a> CountReader<'a> {
@@ -105,7 +118,52 @@ fn needed_column<'b>(mut columns: &'b [u8], template: &Template) -> Result<&'b [
     Ok(&[])
 }
 
-fn decode_counts(mut input: &[u8], counts: &mut Vec<CellCount>) -> Result<(), BlockError> {
+/// Returns the parts of a result of [`Block::value_counts`].
+pub fn split_values(mut bytes: &[u8]) -> Result<Vec<CountedValue<'_>>, BlockError> {
+    let mut all = Vec::new();
+    while !bytes.is_empty() {
+        let (shape, mut columns, mut column) = (take_bytes(&mut bytes)?, take_bytes(&mut bytes)?, 0);
+        while !columns.is_empty() {
+            all.extend(pairs(take_bytes(&mut columns)?).map(|(value, counts)| CountedValue {
+                shape,
+                column,
+                value,
+                counts,
+            }));
+            column += 1;
+        }
+    }
+    Ok(all)
+}
+
+/// Inverts [`split_values`]. The values of a shape must be neighbours, in the order of their columns.
+pub fn join_values(all: &[CountedValue<'_>]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for of_shape in all.chunk_by(|one, other| one.shape == other.shape) {
+        let mut columns = vec![Vec::new(); of_shape[of_shape.len() - 1].column as usize + 1];
+        for CountedValue { column, value, counts, .. } in of_shape {
+            [value, counts].iter().for_each(|part| put_bytes(&mut columns[*column as usize], part));
+        }
+        let mut joined = Vec::new();
+        columns.iter().for_each(|column| put_bytes(&mut joined, column));
+        [of_shape[0].shape, &joined].iter().for_each(|part| put_bytes(&mut out, part));
+    }
+    out
+}
+
+/// Replaces `out` by the stored form of counts whose cells ascend.
+pub fn encode_counts(counts: impl IntoIterator<Item = CellCount>, out: &mut Vec<u8>) {
+    let mut before = 0;
+    out.clear();
+    for CellCount { cell, count } in counts {
+        put_u64(out, (cell - std::mem::replace(&mut before, cell)) as u64);
+        put_u64(out, u64::from(count));
+    }
+}
+
+/// Replaces `counts` by those that [`encode_counts`] has stored.
+#[inline]
+pub fn decode_counts(mut input: &[u8], counts: &mut Vec<CellCount>) -> Result<(), BlockError> {
     let take = |input: &mut &[u8]| u32::try_from(take_u64(input)?).map_err(|_| BlockError::Damaged);
     let mut cell = 0;
     counts.clear();
@@ -198,12 +256,8 @@ pub(crate) fn count_values(coded: &Coded, cells: &[u32]) -> Option<Vec<u8>> {
     }
     let (mut out, mut list) = (Vec::new(), Vec::new());
     for (code, counts) in (0..).zip(counts.chunks(width)) {
-        let mut before = 0;
-        list.clear();
-        for (cell, count) in (0..).zip(counts).filter(|(_, count)| **count > 0) {
-            put_u64(&mut list, cell - std::mem::replace(&mut before, cell));
-            put_u64(&mut list, u64::from(*count));
-        }
+        let counts = counts.iter().enumerate().map(|(cell, count)| CellCount { cell, count: *count });
+        encode_counts(counts.filter(|it| it.count > 0), &mut list);
         put_bytes(&mut out, coded.value(code));
         put_bytes(&mut out, &list);
     }

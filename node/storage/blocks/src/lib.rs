@@ -48,7 +48,7 @@ mod unwrap;
 mod writer;
 
 pub use block::{Block, Text};
-pub use counts::{CellCount, CountReader};
+pub use counts::{CellCount, CountReader, CountedValue, decode_counts, encode_counts, join_values, split_values};
 pub use encode::{Encoded, Encoder};
 pub use error::{BlockError, Unreadable};
 pub use frames::Storage;

@@ -5,6 +5,7 @@
 //! [`CELL_KINDS`] times the index of its column, plus the kind of its value.
 
 use logmesh_base::record::DETECTED_LEVEL;
+pub(crate) use logmesh_base::varint::pairs;
 use logmesh_base::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64, take_u64};
 
 use crate::ExportError;
@@ -188,11 +189,6 @@ pub(crate) fn take_array<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], E
     let (bytes, rest) = input.split_first_chunk().ok_or(ExportError::Malformed)?;
     *input = rest;
     Ok(*bytes)
-}
-
-/// Returns the names and values of encoded labels.
-pub(crate) fn pairs(mut labels: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> + Clone {
-    std::iter::from_fn(move || Some((take_bytes(&mut labels).ok()?, take_bytes(&mut labels).ok()?)))
 }
 
 /// Returns the value of [`SERVICE_NAME`] in encoded labels.

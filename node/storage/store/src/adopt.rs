@@ -58,7 +58,7 @@ pub(crate) fn adopt(db: &Db, id: &ExtentId, bytes: &Bytes) -> Result<Vec<Stored>
     let sealed = db.converted(sealed, &entries, Priority::Low).ok_or(AdoptError::Malformed)?;
     let change = Change { id: *id, entries, expected: Expected::Anything };
     change.write(db, &sealed)?;
-    db.note_outdated(&sealed);
+    db.note_outdated(&sealed.header);
     Ok(stored(id, &change.entries))
 }
 

@@ -32,9 +32,9 @@ impl Db {
     }
 
     /// Lets the background work convert a stored extent, if it lacks its counts.
-    pub(crate) fn note_outdated(&self, sealed: &Sealed) {
-        if is_outdated(&sealed.header, self.block_bytes()) {
-            self.unconverted.lock().note(sealed.header.id.segment);
+    pub(crate) fn note_outdated(&self, header: &Header) {
+        if is_outdated(header, self.block_bytes()) {
+            self.unconverted.lock().note(header.id.segment);
         }
     }
 

@@ -5,6 +5,7 @@
 //! [columns](Part). They are optional: if they are missing or damaged, a query reads the blocks.
 
 mod build;
+mod merge;
 
 use std::ops::Range;
 
@@ -13,11 +14,12 @@ use logmesh_base::stencil::Letters;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
-use crate::columns::{Column, Decoder};
+use crate::columns::{Column, ColumnError, Decoder, Encoder};
 use crate::header::{BlockEntry, Header};
 use crate::sections::Tag;
 use crate::tally::{slot_within, times_within};
 pub(crate) use build::CountsBuilder;
+pub(crate) use merge::Merger;
 
 /// The place of a tenant's counts. The header has it.
 #[derive(Clone, Serialize, Deserialize)]
@@ -34,7 +36,7 @@ pub(crate) struct CountsPlace {
 pub(crate) struct Counts<'a>([Column<'a>; 4]);
 
 /// The columns of [`Counts`].
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Part {
     /// A [`Head`].
     Head,
@@ -64,7 +66,7 @@ pub(crate) struct Head {
 pub(crate) struct CountedBlock {
     pub(crate) first: i64,
     pub(crate) last: i64,
-    pub(crate) lines_bytes: u32,
+    pub(crate) lines_bytes: u64,
     /// The number of each of its rollups in the head, and the number of its entries.
     pub(crate) rollups: Vec<(u32, u32)>,
     /// The levels and the other names of its metadata, as in a [tally](crate::tally::Tally).
@@ -99,6 +101,14 @@ impl CountsPlace {
 }
 
 impl<'a> Counts<'a> {
+    /// Returns the stored form of a head and the other columns.
+    fn encode(head: &Head, columns: [&[u8]; 3], encoder: &mut Encoder) -> Result<Vec<u8>, ColumnError> {
+        let mut stored = Vec::new();
+        encoder.put_column(&mut stored, &codec::encode(VERSION, head))?;
+        columns.iter().try_for_each(|column| encoder.put_column(&mut stored, column))?;
+        Ok([&XxHash3_64::oneshot(&stored).to_le_bytes(), &stored[..]].concat())
+    }
+
     /// Returns `None` if the bytes are damaged.
     pub(crate) fn open(bytes: &'a [u8]) -> Option<Self> {
         let (checksum, mut input) = bytes.split_first_chunk()?;
@@ -117,6 +127,11 @@ impl<'a> Counts<'a> {
 }
 
 impl CountedBlock {
+    /// Returns the cells of [`Part::Values`], or else those of [`Part::Words`].
+    pub(crate) fn cells(&self, part: Part) -> &Cells {
+        if part == Part::Values { &self.values } else { &self.words }
+    }
+
     /// Returns the numbers of the slots of this length, unless the block would have too many cells.
     pub(crate) fn slots(&self, slot_nanos: i64) -> Option<Range<i64>> {
         let slot = |time| (slot_nanos >= SLOT_NANOS[0]).then(|| slot_within(time, slot_nanos));
@@ -146,7 +161,7 @@ pub(crate) fn is_outdated(header: &Header, block_bytes: usize) -> bool {
 
 /// The lengths of slots. Each divides the next, and the usual steps of charts that are longer.
 const SLOT_NANOS: [i64; 6] = [SECOND, 5 * SECOND, 30 * SECOND, 60 * SECOND, 300 * SECOND, 3_600 * SECOND];
-const SECOND: i64 = 1_000_000_000;
+pub(crate) const SECOND: i64 = 1_000_000_000;
 /// Maximum cells of a block.
 const CELLS_MAX: usize = 1 << 18;
 /// Maximum decompressed size of a column. An extent has at most 64 MiB.

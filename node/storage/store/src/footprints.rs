@@ -12,7 +12,7 @@ use foldhash::fast::RandomState;
 use logmesh_base::batch::Batch;
 use logmesh_base::record::DETECTED_LEVEL;
 use logmesh_base::segment::ExtentId;
-use logmesh_base::varint::take_bytes;
+use logmesh_base::varint::pairs;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
@@ -67,9 +67,8 @@ impl Footprint {
 
     /// Returns the footprint of one entry. Equal entries have equal footprints, whatever the order of their metadata, and
     /// whatever level a node has detected. Nodes compare the hash, so it must never change.
-    pub fn of_entry(stream: u64, time: i64, mut metadata: &[u8], line: &[u8]) -> Self {
-        let pairs = std::iter::from_fn(|| take_bytes(&mut metadata).ok().zip(take_bytes(&mut metadata).ok()));
-        let sent = pairs.filter(|(name, _)| !name.starts_with(DETECTED_LEVEL.as_bytes()));
+    pub fn of_entry(stream: u64, time: i64, metadata: &[u8], line: &[u8]) -> Self {
+        let sent = pairs(metadata).filter(|(name, _)| !name.starts_with(DETECTED_LEVEL.as_bytes()));
         let hashes = sent.map(|(name, value)| XxHash3_64::oneshot_with_seed(XxHash3_64::oneshot(name), value));
         let hash = hashes.fold(XxHash3_64::oneshot(line), u64::wrapping_add);
         Self { stream, first: time, last: time, hash: (hash as u32).max(1) }

@@ -1,5 +1,6 @@
 //! Builds a [window index](crate::window_index) from the headers of extents. Never writes.
 
+mod merged;
 mod repeats;
 mod rollups;
 
@@ -13,6 +14,7 @@ use logmesh_base::segment::ExtentId;
 use logmesh_base::varint::{put_bytes, put_u64, take_bytes};
 use logmesh_blocks::{RowSet, add_marks};
 
+use self::merged::Merging;
 use self::rollups::Rollups;
 use crate::catalog::Times;
 use crate::columns::{Encoder, take_u32};
@@ -61,7 +63,10 @@ pub(crate) fn build(view: &View<'_>, period: Period, mut segments: &[RecoveredSe
     repeats::narrow(&mut builder);
     let mut pages = Pages { encoder: Encoder::new().ok()?, stored: Vec::new(), labels: Vec::new() };
     let (Builder { cover, heads, tenants, .. }, mut finished) = (builder, Vec::new());
+    let mut merging = Merging::new(view, period, &cover)?;
     for (at, (name, tenant)) in (0..).zip(tenants) {
+        let merged = merging.add(at, &tenant.counted, &mut pages);
+        pages.add(IndexPage::Counted(at), &codec::encode(VERSION, &(&tenant.counted, merged)))?;
         finished.push((name, tenant.finish(at, &mut pages)?));
     }
     pages.add_list(IndexPage::Heads, &heads, |head, out| put_bytes(out, head))?;
@@ -285,7 +290,6 @@ impl Tenant {
         (0..).zip(&streams).for_each(|(rank, (labels, _))| ranks[self.numbers[*labels]] = rank);
         self.sliced.iter_mut().for_each(|(_, sliced)| sliced.renumber(&ranks));
         pages.add(IndexPage::Slices(tenant), &codec::encode(VERSION, &self.sliced))?;
-        pages.add(IndexPage::Counted(tenant), &codec::encode(VERSION, &self.counted))?;
         let names = pages.add_streams(tenant, &streams)?;
         let are_few = names.len() <= crate::rollups::NAMES_MAX;
         let Rollups { kept, sums } = are_few.then(|| Rollups::of(&streams, &names)).flatten().unwrap_or_default();

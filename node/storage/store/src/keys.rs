@@ -99,6 +99,7 @@ pub(crate) enum IndexPage {
     Sizes(u32, u32),
     Ids(u32),
     Counted(u32),
+    Merged(u32, u32),
 }
 
 /// Returns the key of a page. It has no text of users, because RocksDB copies keys into files that no purge rewrites.
@@ -116,6 +117,7 @@ pub(crate) fn index_key(period: Period, page: IndexPage) -> Vec<u8> {
         IndexPage::Sizes(tenant, number) => (8, tenant, number),
         IndexPage::Ids(number) => (9, 0, number),
         IndexPage::Counted(tenant) => (10, tenant, 0),
+        IndexPage::Merged(tenant, number) => (11, tenant, number),
     };
     let mut start = index_bounds(period).0;
     *start.last_mut().expect("the bound ends with the first kind") += kind;

@@ -48,6 +48,7 @@ mod ledger;
 mod marks;
 mod merge;
 mod notes;
+mod numbers;
 pub mod object;
 mod old;
 mod open;

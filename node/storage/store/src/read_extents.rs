@@ -8,7 +8,6 @@ use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
 
-use crate::counts::is_outdated;
 use crate::db::View;
 use crate::error::ReadError;
 use crate::extent::{Filed, Sealed, begin, decoder, travel_bytes};
@@ -130,8 +129,8 @@ impl View<'_> {
     /// Reads the undamaged parts of an extent.
     pub(crate) fn open(&self, filed: Filed) -> Result<Opened, ReadError> {
         // The scrub thus finds the old extents that a salvage or another release has stored after the conversion.
-        if self.foreign().is_none() && is_outdated(&filed.header, self.db.block_bytes()) {
-            self.db.unconverted.lock().note(filed.header.id.segment);
+        if self.foreign().is_none() {
+            self.db.note_outdated(&filed.header);
         }
         let decoder = &mut decoder()?;
         let row_order = self.part(&filed, 0)?.and_then(|bytes| RowOrder::decode(&bytes, &filed.header, decoder).ok());

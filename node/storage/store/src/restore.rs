@@ -105,7 +105,7 @@ impl Store {
         }
         new.sort_by_key(|extent| extent_key(&extent.id()));
         db.write_new(&new)?;
-        new.iter().for_each(|extent| db.note_outdated(&extent.sealed));
+        new.iter().for_each(|extent| db.note_outdated(&extent.sealed.header));
         restored.extents.extend(new.iter().map(|extent| (extent.id(), stored(&extent.id(), &extent.ledger))));
         for (extent, tenants) in others {
             match self.restore_batches(&extent, tenants)? {

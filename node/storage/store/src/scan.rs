@@ -40,6 +40,7 @@ use std::time::{Duration, Instant};
 
 use foldhash::fast::RandomState;
 use logmesh_base::condition::Condition;
+use logmesh_base::moved::MOVED_LABELS;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Counting, LineTest, LineText, Rows};
 use logmesh_base::segment::SegmentId;
@@ -70,7 +71,7 @@ use crate::scan::overlaps::Overlaps;
 use crate::scan::plan::{Planner, Source, Unit, ordered};
 use crate::scan::read::Reader;
 use crate::scan::repeats::{Read, Repeats};
-use crate::scan::sums::{Summed, needs_only_streams, sum_up};
+use crate::scan::sums::{Summed, sum_up};
 pub use crate::scan::suspects::Suspects;
 pub use crate::scan::texts::TextRequest;
 pub(crate) use crate::scan::texts::label_texts;
@@ -159,6 +160,16 @@ impl<'a> ScanRequest<'a> {
             bytes_max: u64::MAX,
             explain: &|_| {},
         }
+    }
+
+    /// Whether the scan tests or returns any text of lines.
+    fn needs_text(&self) -> bool {
+        !self.tests.is_empty() || !matches!(self.lines, LineText::Lengths)
+    }
+
+    /// Whether rollups must have a label to serve the scan.
+    fn needs_in_rollups(&self, name: &str) -> bool {
+        name == MOVED_LABELS || (self.needs_label)(name)
     }
 
     /// Returns a test for the times before the present [`ScanRequest::bound`].
@@ -342,7 +353,7 @@ impl Scan<'_> {
         repeats.find_shared(&mut units);
         self.planner.caches.overlaps.narrow(self.planner, &repeats, &mut units);
         let planner = self.planner;
-        if needs_only_streams(planner) {
+        if !self.request.needs_text() {
             self.sum_up(&mut units, &|units| sum_up(planner, units))?;
         }
         if let Some(counted) = self.counted {

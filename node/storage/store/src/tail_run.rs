@@ -8,7 +8,7 @@ use logmesh_base::batch::Batch;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::record::ChunkError;
 use logmesh_base::selection::Required;
-use logmesh_base::varint::take_bytes;
+use logmesh_base::varint::pairs;
 
 use crate::block::BlockRows;
 use crate::label_index::LabelIndex;
@@ -93,10 +93,7 @@ impl TenantRun {
     }
 
     fn build_index(&self) -> LabelIndex {
-        LabelIndex::new(self.streams.iter().map(|(labels, _)| {
-            let mut rest = &labels[..];
-            std::iter::from_fn(move || take_bytes(&mut rest).ok().zip(take_bytes(&mut rest).ok()))
-        }))
+        LabelIndex::new(self.streams.iter().map(|(labels, _)| pairs(labels)))
     }
 }
 

@@ -3,10 +3,12 @@
 
 use std::collections::HashSet;
 use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
-use logmesh_base::record::DETECTED_LEVEL;
+use logmesh_base::record::{DETECTED_LEVEL, Labels};
+use logmesh_base::rows::Counting;
 use logmesh_base::varint::{put_bytes, put_u64, take_bytes};
 
 use crate::columns::{ColumnError, take_count, take_u32};
@@ -163,6 +165,19 @@ pub(crate) fn times_within(slot: i64, nanos: i64) -> RangeInclusive<i64> {
     let border = i128::from(slot.div_euclid(2)) * i128::from(nanos);
     let at = |offset: i64| (border + i128::from(offset)).clamp(i64::MIN.into(), i64::MAX.into()) as i64;
     if slot % 2 == 0 { at(0)..=at(0) } else { at(1)..=at(nanos - 1) }
+}
+
+/// Returns whether a query needs the levels of some entries, given their `streams`, and their levels and other names of metadata as
+/// in a [`Tally`]. Returns `None` if it needs other metadata.
+pub(crate) fn needs_levels<'a>(
+    counting: &dyn Counting,
+    metadata: Option<(&[impl AsRef<[u8]>], &[u8])>,
+    streams: impl IntoIterator<Item = &'a Arc<Labels>>,
+) -> Option<bool> {
+    let reads_others = metadata.is_none_or(|(_, other_names)| counting.reads_metadata(other_names));
+    let reads_any = reads_others || metadata.iter().flat_map(|it| it.0).any(|it| counting.reads_metadata(it.as_ref()));
+    let is_needed = reads_any && !streams.into_iter().all(|labels| counting.is_settled(labels));
+    (!(is_needed && reads_others)).then_some(is_needed)
 }
 
 /// Returns the number of a time's slot. Each half minute is a slot. So is each border between two of them, because ranges

@@ -24,6 +24,7 @@ use twox_hash::XxHash3_64;
 
 use crate::catalog::Times;
 use crate::columns::{Column, Decoder, take_u32};
+use crate::counts::Part;
 use crate::db::View;
 use crate::error::ReadError;
 use crate::header::take_array;
@@ -131,6 +132,19 @@ pub(crate) struct Bin {
     pub(crate) level: Option<u8>,
 }
 
+/// Describes the sum of the [counts](crate::counts) of several extents.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Merged {
+    /// The column that it has: the words or the values.
+    pub(crate) part: Part,
+    pub(crate) slot_nanos: i64,
+    /// The indexes in [`Cover::extents`], and the number of their blocks.
+    pub(crate) extents: Vec<usize>,
+    pub(crate) blocks: u64,
+    /// The names of the labels that its rollups lack.
+    pub(crate) omitted: Vec<String>,
+}
+
 /// The names of a tenant's labels, with the times of their streams. A name also has its values, unless they are many.
 pub(crate) type Names = BTreeMap<String, (Ticks, Option<BTreeMap<String, Ticks>>)>;
 
@@ -194,7 +208,6 @@ impl WindowIndex<'_> {
         is_needed: impl Fn(&str) -> bool,
         read: impl FnOnce(&Self) -> T,
     ) -> Option<T> {
-        let is_needed = |name: &str| name == MOVED_LABELS || is_needed(name);
         let lacks_any = self.own.labels.as_ref()?.iter().any(|label| label.is_omitted && is_needed(&label.name));
         let count = Some(self.own.rollup_count).filter(|count| *count > 0 && !lacks_any)?;
         (self.owner, self.stream_count) = (self.tenant | ROLLUPS, count);
@@ -348,9 +361,14 @@ impl WindowIndex<'_> {
         self.decoded(IndexPage::Slices(self.tenant)).unwrap_or_default()
     }
 
-    /// Returns the extents in which the tenant has counts, each with their place.
-    pub(crate) fn counted(&self) -> Vec<(usize, DetachedCounts)> {
+    /// Returns the extents in which the tenant has counts, each with their place, and the merged counts.
+    pub(crate) fn counted(&self) -> (Vec<(usize, DetachedCounts)>, Vec<Merged>) {
         (self.stream_count > 0).then(|| self.decoded(IndexPage::Counted(self.tenant))).flatten().unwrap_or_default()
+    }
+
+    /// Returns the merged counts with this index.
+    pub(crate) fn merged(&self, at: usize) -> Option<DBPinnableSlice<'_>> {
+        self.stored(IndexPage::Merged(self.tenant, at as u32))
     }
 
     /// Returns how the ids of all extents are divided, if the index has them.
@@ -564,7 +582,7 @@ thread_local! {
 /// Added to the number of a tenant in the keys of its rollups.
 pub(crate) const ROLLUPS: u32 = 1 << 31;
 /// Readers ignore an index of another version, and the store builds it again.
-pub(crate) const VERSION: u8 = 6;
+pub(crate) const VERSION: u8 = 7;
 /// Maximum size of the filter of labels. Those of a month should fit into the cache of RocksDB.
 const FILTER_BYTES_MAX: usize = 12 << 10;
 /// Number of extents from which a stripe of ids is read faster than a page of each.

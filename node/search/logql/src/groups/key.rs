@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+pub(crate) use logmesh_base::varint::pairs;
 use logmesh_base::varint::{put_bytes, take_bytes};
 
 use crate::ast::Grouping;
@@ -19,14 +20,6 @@ pub(crate) fn of(labels: &SeriesLabels) -> Vec<u8> {
     let mut key = Vec::new();
     labels.iter().for_each(|(name, value)| push(&mut key, name.as_bytes(), value.as_bytes()));
     key
-}
-
-/// Returns the names and values in a key.
-#[inline]
-pub(crate) fn pairs(mut key: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
-    std::iter::from_fn(move || {
-        if key.is_empty() { None } else { Some((take_bytes(&mut key).ok()?, take_bytes(&mut key).ok()?)) }
-    })
 }
 
 /// Returns the labels of a key.

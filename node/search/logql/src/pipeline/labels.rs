@@ -10,7 +10,7 @@ use std::fmt;
 
 use logmesh_base::record::{Labels, metadata_pairs};
 use logmesh_base::time::Timestamp;
-use logmesh_base::varint::take_bytes;
+use logmesh_base::varint::pairs;
 
 use changes::Changes;
 
@@ -96,7 +96,7 @@ impl Pairs {
     /// Like [`Pairs::set_metadata`], but may leave out pairs that cannot affect the wanted labels.
     pub(super) fn set_wanted_metadata(&mut self, stream: &Labels, bytes: &[u8], wanted: &Wanted) {
         let mut count = 0;
-        let pairs = raw_pairs(bytes).inspect(|_| count += 1).filter(|(name, _)| wanted.may_depend_on(name));
+        let pairs = pairs(bytes).inspect(|_| count += 1).filter(|(name, _)| wanted.may_depend_on(name));
         self.set_pairs(
             stream,
             pairs.map_while(|(name, value)| str::from_utf8(name).ok().zip(str::from_utf8(value).ok())),
@@ -470,11 +470,6 @@ impl Wanted {
         let follows = |rest: &[u8]| rest.is_empty() || rest.starts_with(EXTRACTED.as_bytes());
         names.iter().any(|wanted| wanted.as_bytes().strip_prefix(name).is_some_and(follows))
     }
-}
-
-/// Returns the names and values of metadata without checking that they are UTF-8.
-pub(super) fn raw_pairs(mut metadata: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
-    std::iter::from_fn(move || take_bytes(&mut metadata).ok().zip(take_bytes(&mut metadata).ok()))
 }
 
 /// Like [`String::from_utf8_lossy`], but faster for valid text.

@@ -67,8 +67,11 @@ fn counts_over_busy_streams_equal_queries_over_plain_lines() {
 }
 
 fn open_store(block_bytes: usize) -> (TempDir, Store) {
-    let directory = TempDir::new().unwrap();
-    let settings = Settings { disk_reserve_bytes: 0, block_bytes, ..Settings::default() };
+    open_with(Settings { block_bytes, ..Settings::default() })
+}
+
+fn open_with(settings: Settings) -> (TempDir, Store) {
+    let (directory, settings) = (TempDir::new().unwrap(), Settings { disk_reserve_bytes: 0, ..settings });
     let store = Store::open(&directory.path().join("store"), settings).unwrap().0;
     (directory, store)
 }

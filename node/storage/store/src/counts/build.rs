@@ -3,14 +3,12 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use foldhash::fast::RandomState;
-use logmesh_base::codec;
 use logmesh_base::record::DETECTED_LEVEL;
 use logmesh_base::stencil::{Letters, push_stencil};
-use logmesh_base::varint::{put_bytes, put_u64, take_bytes};
-use logmesh_blocks::Rows;
-use twox_hash::XxHash3_64;
+use logmesh_base::varint::{pairs, put_bytes, put_u64};
+use logmesh_blocks::{CellCount, Rows, encode_counts};
 
-use super::{Cells, CountedBlock, CountsPlace, Head, SLOT_NANOS, VERSION};
+use super::{Cells, CountedBlock, Counts, CountsPlace, Head, SLOT_NANOS};
 use crate::columns::{ColumnError, Encoder};
 use crate::header::BlockEntry;
 use crate::rollups::{NAMES_MAX, STREAMS_PER_ROLLUP, kept_names, rollup_of};
@@ -86,12 +84,8 @@ impl CountsBuilder {
         encoder: &mut Encoder,
         filters: &mut Vec<u8>,
     ) -> Result<CountsPlace, ColumnError> {
-        let (start, mut stored) = (filters.len(), Vec::new());
-        for column in [codec::encode(VERSION, &self.head), self.stencils, self.words, self.values] {
-            encoder.put_column(&mut stored, &column)?;
-        }
-        filters.extend(XxHash3_64::oneshot(&stored).to_le_bytes());
-        filters.extend(stored);
+        let start = filters.len();
+        filters.extend(Counts::encode(&self.head, [&self.stencils, &self.words, &self.values], encoder)?);
         Ok(CountsPlace { tenant, omitted: self.omitted, bytes: start..filters.len() })
     }
 
@@ -114,7 +108,7 @@ impl CountsBuilder {
                 Entry { row, series: (at * tally.levels.len() + level) as u32 }
             }));
         }
-        let (first, last, lines_bytes) = (entry.first, entry.last, entry.lines_bytes);
+        let (first, last, lines_bytes) = (entry.first, entry.last, entry.lines_bytes.into());
         let (levels, other_names) = (tally.levels.iter().map(|it| it.to_vec()).collect(), tally.other_names.clone());
         let (lost, words, values) = Default::default();
         let mut block = CountedBlock { first, last, lines_bytes, rollups, levels, other_names, lost, words, values };
@@ -191,12 +185,11 @@ fn put_words(stencils: Option<&[u32]>, cells: &[u32], out: &mut Vec<u8>) {
     let (mut keys, mut list) = (Vec::from_iter(cells.iter().enumerate().map(key)), Vec::new());
     keys.sort_unstable();
     for of_stencil in keys.chunk_by(|one, other| one >> 32 == other >> 32) {
-        let mut before = of_stencil[0] >> 32 << 32;
-        list.clear();
-        for same in of_stencil.chunk_by(|one, other| one == other) {
-            put_u64(&mut list, same[0] - std::mem::replace(&mut before, same[0]));
-            put_u64(&mut list, same.len() as u64);
-        }
+        let cells = of_stencil.chunk_by(|one, other| one == other);
+        encode_counts(
+            cells.map(|same| CellCount { cell: same[0] as u32 as usize, count: same.len() as u32 }),
+            &mut list,
+        );
         put_u64(out, of_stencil[0] >> 32);
         put_bytes(out, &list);
     }
@@ -210,11 +203,6 @@ fn metadata_stencil(metadata: &[u8], lost: &mut Letters) -> Vec<u8> {
         [name, &stencil].iter().for_each(|text| put_bytes(&mut out, text));
     }
     out
-}
-
-/// Returns the names and values of canonical labels or metadata.
-fn pairs(mut input: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
-    std::iter::from_fn(move || take_bytes(&mut input).ok().zip(take_bytes(&mut input).ok()))
 }
 
 /// Number of rollups that any tenant may have. With fewer streams, each is counted on its own.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
-use logmesh_base::moved::MOVED_LABELS;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Counting, Excerpts, LineText, Rows, StreamRows};
 use logmesh_base::stencil::Letters;
@@ -15,12 +14,16 @@ use logmesh_base::varint::take_bytes;
 use logmesh_blocks::{CellCount, CountReader, Storage};
 use parking_lot::Mutex;
 
+use crate::catalog::Times;
 use crate::columns::{Decoder, take_u32};
 use crate::counts::{Cells, CountedBlock, Counts, CountsPlace, Part};
+use crate::numbers::Numbers;
 use crate::pieces::StoredPart;
 use crate::scan::outcome::Findings;
 use crate::scan::plan::{Planner, Source, Unit};
 use crate::scan::sums::Summed;
+use crate::tally::{needs_levels, slot_within, times_within};
+use crate::window_index::Merged;
 
 /// Uses the counts of extents for one scan. Threads can share it.
 pub(super) struct Counted<'a> {
@@ -61,7 +64,7 @@ pub(super) struct Totals<'a> {
 }
 
 /// Entries that count alike.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Group {
     rollup: u32,
     /// [`Counting::alike_until`] of their times.
@@ -114,14 +117,29 @@ impl<'a> Counted<'a> {
         Some(Self { planner, counting, open_ends, known: Mutex::default() })
     }
 
-    /// Whether the query can do with the counts of an extent that begins at `first`. For few streams and no text, the header
+    /// Whether the query can do with counts that begin at `first`, and lack some labels. For few streams and no text, the header
     /// is faster.
-    pub(super) fn accepts(&self, CountsPlace { omitted, .. }: &CountsPlace, first: i64) -> bool {
+    pub(super) fn accepts(&self, omitted: &[String], first: i64) -> bool {
         let request = self.planner.request;
-        let needs_text = !request.tests.is_empty() || matches!(request.lines, LineText::Excerpts(_));
         self.counting.alike_until(Timestamp::from_nanos(first)).is_some()
-            && (needs_text || !omitted.is_empty())
-            && !omitted.iter().any(|it| it == MOVED_LABELS || (request.needs_label)(it))
+            && (request.needs_text() || !omitted.is_empty())
+            && !omitted.iter().any(|it| request.needs_in_rollups(it))
+    }
+
+    /// Like [`Counted::accepts`], for the merged counts of extents with these times. No step may end within a slot.
+    pub(super) fn accepts_merged(&self, merged: &Merged, times: impl Iterator<Item = Times>) -> bool {
+        let (first, last) = times.fold((i64::MAX, i64::MIN), |all, it| (all.0.min(it.first), all.1.max(it.last)));
+        let is_divided = |slot| {
+            let (start, end) = times_within(slot, merged.slot_nanos).into_inner();
+            matches!(self.slot((start.max(first), end.min(last)), None), Slot::Divided)
+        };
+        let mut slots = slot_within(first, merged.slot_nanos)..=slot_within(last, merged.slot_nanos);
+        merged.part == self.part() && self.accepts(&merged.omitted, first) && !slots.any(is_divided)
+    }
+
+    /// Returns the column that the query needs.
+    fn part(&self) -> Part {
+        if matches!(self.planner.request.lines, LineText::Excerpts(_)) { Part::Values } else { Part::Words }
     }
 
     /// Adds up the blocks among some units that have no entry twice and no deleted one.
@@ -136,7 +154,7 @@ impl<'a> Counted<'a> {
             for own in blocks.chunk_by(|(one, ..), (other, ..)| std::ptr::eq(*one, *other)) {
                 let (listed, header) = (&*own[0].0.listed, own[0].0.header());
                 let place = CountsPlace::of(header, header.blocks[own[0].1].tenant as usize);
-                let Some(place) = place.filter(|place| self.accepts(place, header.first)) else { continue };
+                let Some(place) = place.filter(|place| self.accepts(&place.omitted, header.first)) else { continue };
                 let is_whole = |at: &usize| {
                     let hidden = planner.hidden((listed, *at), &mut totals.findings.details);
                     hidden.is_ok_and(|hidden| hidden.is_none_or(|hidden| hidden.0.is_empty()))
@@ -184,12 +202,27 @@ impl<'a> Counted<'a> {
 }
 
 impl Totals<'_> {
-    /// Adds all blocks of the tenant in an extent, or none. `filters` is the part with its counts.
-    pub(super) fn add_extent(&mut self, filters: &StoredPart<'_>, place: &CountsPlace) -> bool {
+    /// Adds all blocks of some counts, or none.
+    pub(super) fn add_whole(&mut self, bytes: &[u8], omitted: &[String]) -> bool {
         let add = |totals: &mut Self, opened: &mut Opened<'_>, blocks: &[Option<CountedBlock>], _| {
             totals.add_all(opened, &blocks.iter().map(Option::as_ref).collect::<Option<Vec<_>>>()?)
         };
-        self.open(filters, place, add).is_some()
+        self.open(bytes, omitted, add).is_some()
+    }
+
+    /// Like [`Totals::add_whole`], for counts whose only block stands for many. The findings get the share of the `inside`
+    /// extents, which overlap with the range.
+    pub(super) fn add_merged(&mut self, bytes: &[u8], merged: &Merged, inside: usize) -> bool {
+        let earlier = std::mem::take(&mut self.findings);
+        let is_added = self.add_whole(bytes, &merged.omitted);
+        let Findings { outcome, details, .. } = &mut self.findings;
+        let blocks = [&mut details.blocks_counted, &mut details.skipped_by_streams, &mut outcome.blocks_skipped];
+        let amounts = blocks.map(|count| (count, merged.blocks)).into_iter();
+        for (amount, factor) in amounts.chain([(&mut outcome.rows_scanned, 1), (&mut outcome.bytes_scanned, 1)]) {
+            *amount = amount.saturating_mul(factor * inside as u64) / merged.extents.len() as u64;
+        }
+        self.findings.add(earlier);
+        is_added
     }
 
     /// Adds some blocks of the tenant in an extent. Returns the indexes of those that need not be read.
@@ -198,27 +231,26 @@ impl Totals<'_> {
             let mut add = |at: usize| totals.add_all(opened, &[blocks.get(at.checked_sub(first)?)?.as_ref()?]);
             Some(wanted.iter().copied().filter(|at| add(*at).is_some()).collect())
         };
-        self.open(filters, place, add).unwrap_or_default()
+        let bytes = (!wanted.is_empty()).then(|| filters.read(place.bytes.clone()).ok()).flatten();
+        bytes.and_then(|bytes| self.open(&bytes, &place.omitted, add)).unwrap_or_default()
     }
 
     /// Calls `add` with the counts, the blocks of the tenant, and the index of the first.
     fn open<T>(
         &mut self,
-        filters: &StoredPart<'_>,
-        place: &CountsPlace,
+        bytes: &[u8],
+        omitted: &[String],
         add: impl FnOnce(&mut Self, &mut Opened<'_>, &[Option<CountedBlock>], usize) -> Option<T>,
     ) -> Option<T> {
         (self.excerpts.size_bytes <= EXCERPT_BYTES_MAX).then_some(())?;
         if self.known.size_bytes > KNOWN_BYTES_MAX {
             self.known = Known::default();
         }
-        let bytes = filters.read(place.bytes.clone()).ok()?;
-        let counts = Counts::open(&bytes)?;
+        let counts = Counts::open(bytes)?;
         let head = counts.head(&mut self.decoder)?;
-        self.findings.details.has_rollups |= !place.omitted.is_empty();
+        self.findings.details.has_rollups |= !omitted.is_empty();
         let rollups = head.rollups.iter().map(|labels| self.rollup(labels)).collect::<Option<_>>()?;
-        let column =
-            counts.expand(if self.values.is_some() { Part::Values } else { Part::Words }, &mut self.decoder)?;
+        let column = counts.expand(self.scan.part(), &mut self.decoder)?;
         let has_tests = !self.scan.planner.filter.is_empty();
         let stencils = if has_tests { counts.expand(Part::Stencils, &mut self.decoder)? } else { Vec::new() };
         let input = &mut &stencils[..];
@@ -272,7 +304,7 @@ impl Totals<'_> {
         if entries == 0 {
             return Some(0);
         }
-        let Cells { slot_nanos, bytes } = if self.values.is_some() { &block.values } else { &block.words };
+        let Cells { slot_nanos, bytes } = block.cells(self.scan.part());
         let mut slots = Vec::new();
         for slot in block.slots(*slot_nanos)? {
             slots.push(self.scan.slot(block.times(slot, *slot_nanos), slots.last()));
@@ -287,12 +319,9 @@ impl Totals<'_> {
 
     /// Returns the number of each level of a block, as far as the query needs it. Returns `None` if it needs other metadata.
     fn levels_of(&mut self, block: &CountedBlock, rollups: &[Option<u32>]) -> Option<Vec<Option<u32>>> {
-        let counting = self.scan.counting;
-        let reads_others = counting.reads_metadata(&block.other_names);
-        let needs_levels = (reads_others || block.levels.iter().any(|level| counting.reads_metadata(level)))
-            && !rollups.iter().flatten().all(|at| counting.is_settled(&self.labels[*at as usize]));
-        let levels = block.levels.iter().map(|level| needs_levels.then(|| self.levels.of(level)));
-        (!(needs_levels && reads_others)).then(|| levels.collect())
+        let matching = rollups.iter().flatten().map(|at| &self.labels[*at as usize]);
+        let needs_levels = needs_levels(self.scan.counting, Some((&block.levels, &block.other_names)), matching)?;
+        Some(block.levels.iter().map(|level| needs_levels.then(|| self.levels.of(level))).collect())
     }
 
     fn stage_words(
@@ -391,29 +420,6 @@ impl Grid {
             }
         }
         Some(count.into())
-    }
-}
-
-/// Numbers texts in the order in which they first occur.
-#[derive(Default)]
-struct Numbers {
-    numbers: HashMap<Vec<u8>, u32, RandomState>,
-    size_bytes: usize,
-}
-
-impl Numbers {
-    fn of(&mut self, text: &[u8]) -> u32 {
-        let next = self.numbers.len() as u32;
-        self.numbers.get(text).copied().unwrap_or_else(|| {
-            self.size_bytes += text.len();
-            *self.numbers.entry(text.to_vec()).or_insert(next)
-        })
-    }
-
-    fn into_texts(self) -> Vec<Vec<u8>> {
-        let mut texts = Vec::from_iter(self.numbers);
-        texts.sort_unstable_by_key(|(_, number)| *number);
-        texts.into_iter().map(|(text, _)| text).collect()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use logmesh_base::rows::{AutomatonSource, LineCheck, LinePattern, LineTest, Literal, is_searched};
-use logmesh_base::varint::take_bytes;
+use logmesh_base::varint::pairs;
 use logmesh_blocks::{Block, BlockError, Needle, RowSet};
 use memchr::memmem::Finder;
 
@@ -93,9 +93,8 @@ impl<'a> Test<'a> {
         self.patterns.iter().any(|pattern| pattern.matches(text))
     }
 
-    fn matches_metadata(&self, mut metadata: &[u8]) -> bool {
-        let mut pairs = std::iter::from_fn(|| take_bytes(&mut metadata).ok().zip(take_bytes(&mut metadata).ok()));
-        pairs.any(|(name, value)| is_searched(name) && self.matches(value))
+    fn matches_metadata(&self, metadata: &[u8]) -> bool {
+        pairs(metadata).any(|(name, value)| is_searched(name) && self.matches(value))
     }
 
     /// Returns the rows of `rows` whose metadata matches.

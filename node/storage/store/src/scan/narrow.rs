@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use logmesh_base::record::Labels;
-use logmesh_base::rows::{Counting, LineText, Rows};
+use logmesh_base::rows::{Counting, Rows};
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::time::Timestamp;
 use parking_lot::Mutex;
@@ -24,6 +24,7 @@ use crate::scan::counted::Counted;
 use crate::scan::outcome::Findings;
 use crate::scan::plan::Planner;
 use crate::scan::suspects::meets;
+use crate::tally::needs_levels;
 use crate::ticks::Ticks;
 use crate::window_index::{Bin, Bins, PAGE_ITEMS, WindowIndex};
 
@@ -73,8 +74,7 @@ impl<'a> Narrower<'a> {
     /// `is_unordered` tells whether the receiver of the scan takes rows in any order.
     pub(super) fn new(planner: &'a Planner<'a>, counted: Option<&'a Counted<'a>>, is_unordered: bool) -> Self {
         let request = planner.request;
-        let needs_no_text = request.tests.is_empty() && matches!(request.lines, LineText::Lengths);
-        let may_count = is_unordered && needs_no_text && request.suspects.is_none();
+        let may_count = is_unordered && !request.needs_text() && request.suspects.is_none();
         let counting = request.counting.filter(|counting| may_count && !counting.needs_ends());
         Self { planner, counting, counted: counted.filter(|_| is_unordered), known: Mutex::default() }
     }
@@ -163,7 +163,7 @@ impl<'a> Narrower<'a> {
                 found.findings.details.has_rollups = !matched.numbers.is_empty();
                 self.by_streams(index, (counted.take(), &matched), needed, found)
             };
-            index.with_rollups(request.needs_label, by_rollups).unwrap_or(Some(()))?;
+            index.with_rollups(|name| request.needs_in_rollups(name), by_rollups).unwrap_or(Some(()))?;
         }
         if candidates.is_empty() || !needed.contains(&true) {
             needed.fill(false);
@@ -280,12 +280,7 @@ impl<'a> Narrower<'a> {
         needed: &[bool],
     ) -> Option<Counter> {
         let (planner, counting) = (self.planner, self.counting?);
-        let reads_others = counting.reads_metadata(&bins.other_names);
-        let reads_any = reads_others || bins.levels.iter().any(|level| counting.reads_metadata(level));
-        let needs_levels = reads_any && !matched.labels.iter().all(|labels| counting.is_settled(labels));
-        if needs_levels && reads_others {
-            return None;
-        }
+        let needs_levels = needs_levels(counting, Some((&bins.levels, &bins.other_names)), &matched.labels)?;
         let is_counted =
             |(at, is_needed): (usize, &bool)| *is_needed && self.is_countable(index, at, matched.shared | **others);
         let extents = needed.iter().enumerate().map(is_counted);

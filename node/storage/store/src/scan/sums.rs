@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use logmesh_base::record::Labels;
-use logmesh_base::rows::{Counting, LineText, Rows, StreamRows};
+use logmesh_base::rows::{Counting, Rows, StreamRows};
 use logmesh_base::time::Timestamp;
 
 use crate::catalog::address;
@@ -22,12 +22,7 @@ pub(super) struct Summed {
     pub(super) includes: Vec<bool>,
 }
 
-/// Returns whether [`sum_up`] can serve a scan.
-pub(super) fn needs_only_streams(planner: &Planner<'_>) -> bool {
-    planner.filter.is_empty() && matches!(planner.request.lines, LineText::Lengths)
-}
-
-/// Adds up the units whose entries the query only counts by stream.
+/// Adds up the units whose entries the query only counts by stream. It must need no text.
 pub(super) fn sum_up(planner: &Planner<'_>, units: &[&Unit]) -> Summed {
     let mut sums = Sums::default();
     let includes = units.iter().map(|unit| sums.add(planner, unit).is_some()).collect();

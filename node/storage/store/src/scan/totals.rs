@@ -4,7 +4,7 @@ use logmesh_base::rows::{Counting, LineText, Rows};
 use logmesh_base::time::Timestamp;
 
 use crate::scan::search::Search;
-use crate::tally::Tally;
+use crate::tally::{Tally, needs_levels};
 
 impl Search<'_> {
     /// Returns the numbers of entries. Returns `None` if the query needs more than the header contains.
@@ -20,14 +20,8 @@ impl Search<'_> {
 
     /// Returns whether the query needs the levels of the entries. Returns `None` if it needs other metadata.
     pub(super) fn needs_levels(&self, counting: &dyn Counting) -> Option<bool> {
-        let tally = self.entry.tally.as_ref();
-        let reads_others = tally.is_none_or(|tally| counting.reads_metadata(&tally.other_names));
-        let reads_levels = tally.is_none_or(|tally| tally.levels.iter().any(|level| counting.reads_metadata(level)));
-        let mut streams = self.matching.iter().flatten();
-        if !(reads_levels || reads_others) || streams.all(|labels| counting.is_settled(labels)) {
-            return Some(false);
-        }
-        (!reads_others).then_some(true)
+        let metadata = self.entry.tally.as_ref().map(|tally| (&tally.levels[..], &tally.other_names[..]));
+        needs_levels(counting, metadata, self.matching.iter().flatten().copied())
     }
 
     /// Returns the number of distinct entries of each stream that are not deleted, or 0 if the stream does not match. Valid only if

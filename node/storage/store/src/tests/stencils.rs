@@ -7,9 +7,12 @@ use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 use super::coalescing::settle;
 use super::erasure::erase;
 use super::questions::{ALL, Question, question};
+use super::restores::packaged;
 use super::window_index::index;
-use super::world::{BatchRows, World, at, segment};
+use super::world::{BatchRows, World, at, hour, segment};
 use crate::Settings;
+use crate::columns::Decoder;
+use crate::counts::{Counts, CountsPlace, Part};
 use crate::damage::{Target, flip, search};
 use crate::keys::{Family, extent_key};
 use crate::sections::Tag;
@@ -53,6 +56,61 @@ fn a_chart_of_a_word_reads_no_block_and_with_an_index_no_header() {
     let db = world.store.db();
     db.rocks.delete_cf(db.family(Family::Extents), extent_key(&id)).unwrap();
     assert_eq!(TIMEOUTS.counts(&world), expected);
+}
+
+#[test]
+fn a_chart_of_a_word_reads_no_extent_whose_counts_the_index_has_merged() {
+    let world = world();
+    let ids = Vec::from_iter((0..9).map(|seq| {
+        world.append(&segment(0), seq, &[pods(60 * i64::from(seq))]);
+        world.store.seal(&segment(0), seq..seq + 1).unwrap().id
+    }));
+    let questions = [30, 600].map(|step| Question { step, ..TIMEOUTS });
+    let expected = questions.clone().map(|it| Question { word: Some(("timeout", false)), ..it }.counts(&world));
+    assert_eq!(expected.each_ref().map(|counts| counts.values().sum::<u64>()), [3_600; 2]);
+    index(&world);
+    let blocks = |id| world.store.db().view().extent(id).unwrap().header.blocks.len();
+    for id in &ids {
+        let counts = CountsPlace::of(&world.store.db().view().extent(id).unwrap().header, 0).unwrap();
+        flip(&world.store, Target::Filters(*id), counts.bytes.start).unwrap();
+        (0..blocks(id)).for_each(|block| flip(&world.store, Target::Block(*id, block), 20).unwrap());
+    }
+    assert_eq!(questions.each_ref().map(|question| question.counts(&world)), expected);
+    world.store.db().unindexed.lock().present.clear();
+    assert!(questions[0].counts(&world).is_empty());
+}
+
+#[test]
+fn no_merged_stencil_keeps_an_erased_word() {
+    let world = world();
+    for seq in 0..3 {
+        world.append(&segment(0), seq, &[pods(60 * i64::from(seq))]);
+        world.store.seal(&segment(0), seq..seq + 1).unwrap();
+    }
+    let has_stencil = || {
+        index(&world);
+        let (view, decoder) = (world.store.db().view(), &mut Decoder::new().unwrap());
+        let page = view.window_index(hour(), "default").unwrap().merged(0).unwrap().to_vec();
+        String::from_utf8_lossy(&Counts::open(&page).unwrap().expand(Part::Stencils, decoder).unwrap())
+            .contains("timeout")
+    };
+    assert!(has_stencil());
+    erase(&world, "timeout");
+    assert!(!has_stencil() && Question { step: 30, ..TIMEOUTS }.counts(&world).is_empty());
+}
+
+#[test]
+fn a_repaired_or_restored_extent_has_its_counts() {
+    let (source, repaired, restored) = (world(), world(), world());
+    source.append(&segment(0), 0, &[pods(0)]);
+    let id = source.store.seal(&segment(0), 0..1).unwrap().id;
+    repaired.store.adopt(&id, &source.store.db().view().extent_bytes(&id).unwrap()).unwrap();
+    restored.store.restore(&packaged(&source, 0..1), &[]).unwrap();
+    let expected = Question { word: Some(("timeout", false)), ..TIMEOUTS }.counts(&source);
+    for world in [repaired, restored] {
+        flip(&world.store, Target::Block(id, 0), 20).unwrap();
+        assert_eq!(TIMEOUTS.counts(&world), expected);
+    }
 }
 
 #[test]

@@ -8,11 +8,27 @@ use super::*;
 
 #[test]
 fn stored_counts_and_short_ids_equal_a_scan_of_plain_lines() {
-    let ((_directory, store), part, counted) = (open_store(64 << 10), Cell::new(0), Cell::new(0));
+    check(&Settings { block_bytes: 64 << 10, ..Settings::default() }, store_all);
+}
+
+#[test]
+fn merged_counts_equal_a_scan_of_plain_lines() {
+    let settings = Settings { block_bytes: 16 << 10, index_streams_min: 1, ..Settings::default() };
+    check(&settings, |store, segment, records, _, layout| {
+        for (seq, some) in (0..).zip(records.chunks(records.len().div_ceil(usize::from(layout / 2 + 3)))) {
+            append(store, (segment, seq), some);
+            store.seal(segment, seq..seq + 1).unwrap();
+        }
+        while store.summarize(Duration::ZERO).unwrap() || store.index(Duration::ZERO).unwrap() {}
+    });
+}
+
+fn check(settings: &Settings, store_all: impl Fn(&Store, &SegmentId, &[Record], [Index; 2], u8)) {
+    let counted = Cell::new(0);
     let cases = if std::env::var_os("PROPTEST_CASES").is_some() { Config::default().cases } else { CASES };
     let case = (Just(()).prop_perturb(|(), random| Choices(random).case()), any::<[Index; 2]>(), 0..12_u8);
     let run = TestRunner::new(Config::with_cases(cases)).run(&case, |((records, queries), cuts, layout)| {
-        let segment = segment(part.replace(part.get() + 1));
+        let ((_directory, store), segment) = (open_with(settings.clone()), segment(0));
         store_all(&store, &segment, &records, cuts, layout);
         let rows = plain_rows(&records);
         for (query, params) in queries {
