@@ -6,6 +6,7 @@
 
 mod bin;
 mod branch;
+mod filters;
 mod function;
 mod measures;
 mod step;

@@ -64,10 +64,12 @@ impl Program {
     pub fn run_at_coordinator(&mut self, log: &mut LogExpr) -> bool {
         let branches = Branch::all(&Arc::new(self.for_nodes()));
         let grain = branches.first().and_then(Branch::grain);
-        if branches
-            .iter()
-            .any(|it| it.reads_line() || it.measures_time() || it.grain().is_some_and(|it| it % NANOS > 0))
-        {
+        if branches.iter().any(|it| {
+            it.reads_line()
+                || it.filtered.is_some()
+                || it.measures_time()
+                || it.grain().is_some_and(|it| it % NANOS > 0)
+        }) {
             return false;
         }
         let mut steps = Vec::new();
@@ -98,10 +100,14 @@ impl Part {
     pub fn asking(mut self, program: Option<Arc<Program>>) -> Self {
         let (Work::Metric { leaves, .. }, Some(program)) = (&mut self.work, program) else { return self };
         let ([count], None) = (&leaves[..], &self.program) else { return self };
-        let leaf = |branch: Branch| Leaf {
-            key: Grouping::By(branch.codec.names()),
-            branch: (!branch.codec.is_plain).then(|| Arc::new(branch)),
-            ..count.clone()
+        let leaf = |branch: Branch| {
+            let (mut leaf, filters) = (count.clone(), branch.filtered.iter().flat_map(|(_, filters)| filters));
+            leaf.aggregation.log.stages.extend(filters.cloned().map(Stage::LineFilter));
+            Leaf {
+                key: Grouping::By(branch.codec.names()),
+                branch: (!branch.codec.is_plain).then(|| Arc::new(branch)),
+                ..leaf
+            }
         };
         *leaves = Branch::all(&program).into_iter().map(leaf).collect();
         self.matchers = vec![self.matchers[0].clone(); leaves.len()];

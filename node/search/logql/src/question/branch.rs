@@ -1,6 +1,7 @@
 //! Turns the first phase of a question into aggregations of a metric query, which share one scan.
 //!
-//! Each `count_distinct` is an aggregation of its own, with the value as a further label, so that passes can divide its values.
+//! Each `count_distinct` is an aggregation of its own, with the value as a further label, so that passes can divide its values. So is
+//! each count of the rows with some words, which then needs no lines.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +10,11 @@ use std::sync::Arc;
 use logmesh_base::time::Timestamp;
 
 use super::bin::HOUR_NANOS;
+use super::filters::line_filters;
 use super::measures::{Aggregate, Measure, States};
 use super::value::{Unit, Value};
 use super::{End, Function, Input, Order, Program, Slot, Step, prune};
+use crate::ast::LineFilter;
 use crate::groups::key;
 
 /// The part of the first phase that one aggregation runs.
@@ -26,6 +29,8 @@ pub(crate) struct Branch {
     pub(crate) top: Option<(Vec<Order>, usize)>,
     /// The index of the measure whose different values it finds.
     pub(crate) distinct: Option<usize>,
+    /// The index of the measure that counts the rows with some words, and the filters for these.
+    pub(crate) filtered: Option<(usize, Vec<LineFilter>)>,
 }
 
 /// Writes some slots of a row as the key of a group, and reads them again.
@@ -46,7 +51,8 @@ impl Branch {
             let (mut steps, mut needed) = (phase.steps.clone(), BTreeSet::from_iter(measured.chain(keys.clone())));
             prune(&mut steps, &mut needed);
             let inputs = program.inputs.iter().filter(|(slot, _)| needed.contains(slot)).cloned().collect();
-            Self { program: program.clone(), inputs, steps, codec: Codec::new(keys), states, top: None, distinct: None }
+            let (program, codec) = (program.clone(), Codec::new(keys));
+            Self { program, inputs, steps, codec, states, top: None, distinct: None, filtered: None }
         };
         let mut all = match &phase.end {
             End::Rows(slots) => vec![branch(slots.clone(), States::default())],
@@ -59,8 +65,16 @@ impl Branch {
                     distinct: Some(at),
                     ..branch(groups.iter().copied().chain(measure.of).collect(), States::default())
                 }));
-                let main = branch(groups.clone(), States::new(measures));
-                Some(main).filter(|main| !main.counts() || distinct.is_empty()).into_iter().chain(distinct).collect()
+                let (mut filtered, others) = split_filtered(program, measures);
+                let mut main = branch(groups.clone(), States::new(&others));
+                if filtered.len() > FILTERED_MAX || distinct.iter().chain([&main]).any(Self::reads_line) {
+                    (main, filtered) = (branch(groups.clone(), States::new(measures)), Vec::new());
+                }
+                let filtered = filtered
+                    .into_iter()
+                    .map(|it| Self { filtered: Some(it), ..branch(groups.clone(), States::default()) });
+                let main = Some(main).filter(|main| !main.counts() || distinct.is_empty());
+                main.into_iter().chain(distinct).chain(filtered).collect()
             }
         };
         if let Some(codecs) = all.iter().map(Self::plain_codec).collect::<Option<Vec<_>>>() {
@@ -109,7 +123,8 @@ impl Branch {
         time.is_some() && self.states.all().iter().any(|measure| measure.of == time || measure.time == time)
     }
 
-    fn is_computed_with(&self, slot: Slot) -> bool {
+    /// Returns whether the key or a step reads a slot.
+    pub(crate) fn is_computed_with(&self, slot: Slot) -> bool {
         self.codec.labels.iter().any(|(key, _)| *key == slot) || self.steps.iter().any(|it| it.reads().contains(&slot))
     }
 
@@ -118,6 +133,19 @@ impl Branch {
         let labels = self.codec.labels.iter().map(label).collect::<Option<_>>()?;
         (self.steps.is_empty() && self.counts() && self.top.is_none()).then_some(Codec { labels, is_plain: true })
     }
+}
+
+/// Returns the indexes of the measures that count the rows which pass some line filters, each with these, and the other measures.
+fn split_filtered(program: &Program, measures: &[Measure]) -> (Vec<(usize, Vec<LineFilter>)>, Vec<Measure>) {
+    let (mut filtered, mut others) = (Vec::new(), Vec::new());
+    for (at, measure) in measures.iter().enumerate() {
+        let slot = measure.of.filter(|_| matches!(measure.aggregate, Aggregate::Count | Aggregate::Share));
+        match slot.and_then(|slot| line_filters(&program.inputs, &program.phases[0].steps, slot)) {
+            Some(filters) => filtered.push((at, filters)),
+            None => others.push(measure.clone()),
+        }
+    }
+    (filtered, others)
 }
 
 impl Codec {
@@ -170,3 +198,6 @@ impl Codec {
         }
     }
 }
+
+/// Maximum measures with line filters of their own. Each takes a scan, and more would cost as much as rebuilding all lines.
+const FILTERED_MAX: usize = 7;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bin::Bin;
 use super::value::{Dimension, Unit, Value};
-use crate::ast::{CompareOp, Expr, LabelFilter, Stage};
+use crate::ast::{CompareOp, Expr, LabelFilter, LineFilter, Stage};
 use crate::error::PlanError;
 use crate::parser::parse;
 use crate::pipeline::{Filter, LineTest, ValueTest};
@@ -272,12 +272,22 @@ fn pattern(text: &str) -> Cow<'_, str> {
     VALUES.replace_all(text, regex::NoExpand("<_>"))
 }
 
+impl Test {
+    /// Returns the test if it is a line filter.
+    pub(super) fn line_filter(&self) -> Option<LineFilter> {
+        if let [Stage::LineFilter(filter)] = &stages_of(&self.0).ok()?[..] { Some(filter.clone()) } else { None }
+    }
+}
+
+fn stages_of(text: &str) -> Result<Vec<Stage>, PlanError> {
+    Ok(if let Expr::Log(log) = parse(&format!("{{a=\"b\"}} {text}"))? { log.stages } else { Vec::new() })
+}
+
 impl TryFrom<String> for Test {
     type Error = PlanError;
 
     fn try_from(stage: String) -> Result<Self, PlanError> {
-        let log = if let Expr::Log(log) = parse(&format!("{{a=\"b\"}} {stage}"))? { log.stages } else { Vec::new() };
-        let test = match &log[..] {
+        let test = match &stages_of(&stage)?[..] {
             [Stage::LineFilter(filter)] => ValueTest::Line(LineTest::new(filter)?),
             [Stage::LabelFilter(filter @ (LabelFilter::Text(_) | LabelFilter::Ip { .. }))] => {
                 ValueTest::Label(Filter::new(filter)?)

@@ -136,6 +136,14 @@ impl Measure {
         }
     }
 
+    /// Returns the count or the share for which `counted` of `all` rows count.
+    pub(crate) fn of_rows(&self, counted: u64, all: u64) -> Value {
+        match self.aggregate {
+            Aggregate::Share => Value::of_number(counted as f64 / all as f64, Unit::Share),
+            _ => Value::Number(counted as f64, Unit::Plain),
+        }
+    }
+
     /// Returns a measure that is equal for all that share a state, unless this one needs none.
     fn state(&self) -> Option<Self> {
         let aggregate = match self.aggregate {
@@ -197,8 +205,7 @@ impl States {
             false => moments.variance(),
         };
         let number = match (measure.aggregate, summary) {
-            (Aggregate::Count, _) => return Value::Number(read as f64, Unit::Plain),
-            (Aggregate::Share, _) => return Value::of_number(read as f64 / group.rows as f64, Unit::Share),
+            (Aggregate::Count | Aggregate::Share, _) => return measure.of_rows(read, group.rows),
             (Aggregate::Avg, Some(Summary::Sum { count, sum })) => sum.mean(*count),
             (_, Some(Summary::Sum { sum, .. })) => sum.value(),
             (Aggregate::Stddev(is_sample), Some(Summary::Moments(moments))) => variance(moments, is_sample).sqrt(),

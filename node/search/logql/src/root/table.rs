@@ -90,7 +90,7 @@ fn read_rows(
     }))
 }
 
-/// Passes on a row for each group. The aggregations for distinct values are joined in as many parts as the memory needs.
+/// Passes on a row for each group. Several aggregations are joined in as many parts as the memory needs.
 fn read_groups(
     program: &Program,
     leaves: &mut Leaves<'_>,
@@ -99,6 +99,7 @@ fn read_groups(
 ) -> Result<(), EvalError> {
     let branches = Branch::all(&Arc::new(program.for_nodes()));
     grouped.focus = leaves.leaves[0].focus.clone();
+    grouped.expect(&branches);
     let mut names = branches[0].codec.names();
     names.truncate(names.len() - usize::from(branches[0].distinct.is_some()));
     if let [only @ Branch { distinct: None, .. }] = &branches[..]
@@ -116,7 +117,7 @@ fn read_groups(
         let joined = branches.iter().enumerate().try_for_each(|(at, branch)| {
             visit(leaves, at, shares, &mut |key, group| {
                 branch.codec.decode(key, row);
-                grouped.join(row, (at == 0).then_some(group), branch.distinct);
+                grouped.join(row, branch, group, at == 0);
                 if grouped.fits() { Ok(()) } else { Err(Stop::Full) }
             })
         });

@@ -203,7 +203,7 @@ const GROUPS: [Column; 9] = [
     ("tags", |it| json!(it.tag)),
 ];
 
-const MEASURES: [Measure; 16] = [
+const MEASURES: [Measure; 18] = [
     ("count()", |all| json!(all.len())),
     ("count(user)", |all| json!(all.iter().flat_map(|it| &it.user).count())),
     ("count_if(status:5xx)", |all| json!(all.iter().filter(|it| it.status >= 500).count())),
@@ -211,6 +211,8 @@ const MEASURES: [Measure; 16] = [
         json!(all.iter().filter(|it| it.status >= 500 || it.took.1 > Some(1.0)).count())
     }),
     ("share(served)", |all| json!(all.iter().filter(|it| it.status < 500).count() as f64 / all.len() as f64)),
+    ("count_if(failed -served)", |all| json!(all.iter().filter(|it| it.status >= 500).count())),
+    ("count_if(failed OR serv*)", |all| json!(all.len())),
     ("count_distinct(user)", |all| json!(BTreeSet::from_iter(all.iter().flat_map(|it| &it.user)).len())),
     ("count_distinct(path)", |all| json!(BTreeSet::from_iter(all.iter().map(|it| &it.path)).len())),
     ("sum(size)", |all| json!(all.iter().map(|it| it.size).reduce(|a, b| a + b))),

@@ -8,7 +8,7 @@ use crate::budget::{Budget, Lease};
 use crate::error::EvalError;
 use crate::focus::Focus;
 use crate::groups::Keys;
-use crate::question::{Aggregate, Batch, Codec, End, Measure, Measures, States, Tally, Top, Unit, Value};
+use crate::question::{Aggregate, Batch, Branch, Codec, End, Measure, Measures, States, Tally, Top, Unit, Value};
 
 /// Receives a row and the number of its copies.
 pub(super) type RowSink<'a> = dyn FnMut(&mut [Value], u64) -> Result<(), EvalError> + 'a;
@@ -29,9 +29,11 @@ pub(super) struct Grouped<'a> {
     tallies: Vec<Tally>,
     keys: Keys,
     groups: Vec<Measures>,
-    /// For each group and measure, the number of different values.
+    /// For each group and measure, the number of different values, or of the rows that pass its filters.
     distinct: Vec<u64>,
-    /// These values, each after its index in `distinct`.
+    /// The indexes of the measures whose rows the nodes have filtered.
+    filtered: Vec<usize>,
+    /// The different values, each after its index in `distinct`.
     values: Keys,
     heap_bytes: usize,
     key: Vec<u8>,
@@ -46,7 +48,7 @@ impl<'a> Collector<'a> {
             End::Rows(_) => top(&[], 0),
             End::Top { order, limit } => top(order, *limit),
             End::Stats { groups: slots, measures } => {
-                let (focus, keys, groups, distinct, values, heap_bytes, key) = Default::default();
+                let (focus, keys, groups, distinct, filtered, values, heap_bytes, key) = Default::default();
                 let (states, codec) = (States::new(measures), Codec::new(slots.iter().copied()));
                 let (tallies, lease) = (vec![Tally::default(); measures.len()], budget.lease());
                 Self::Stats(Box::new(Grouped {
@@ -59,6 +61,7 @@ impl<'a> Collector<'a> {
                     keys,
                     groups,
                     distinct,
+                    filtered,
                     values,
                     heap_bytes,
                     key,
@@ -105,14 +108,23 @@ impl Grouped<'_> {
         self.measures.iter().zip(&self.tallies)
     }
 
-    /// Adds a group of the nodes. With `distinct`, the row has a new value of the measure with this index.
-    pub(super) fn join(&mut self, row: &[Value], measures: Option<&mut Measures>, distinct: Option<usize>) {
-        let group = self.place(row);
-        if let Some(at) = distinct.filter(|at| self.measures[*at].of.is_some_and(|of| !row[usize::from(of)].is_empty()))
-        {
-            self.distinct[group * self.measures.len() + at] += 1;
+    /// Prepares for the groups of these aggregations.
+    pub(super) fn expect(&mut self, branches: &[Branch]) {
+        self.states = branches[0].states.clone();
+        self.filtered = branches.iter().filter_map(|branch| Some(branch.filtered.as_ref()?.0)).collect();
+    }
+
+    /// Adds a group of an aggregation. That of the first one has all rows, and the measures.
+    pub(super) fn join(&mut self, row: &[Value], branch: &Branch, measures: &Measures, is_first: bool) {
+        let (group, width) = (self.place(row), self.measures.len());
+        let has_value = |at: &usize| self.measures[*at].of.is_some_and(|of| !row[usize::from(of)].is_empty());
+        if let Some(at) = branch.distinct.filter(has_value) {
+            self.distinct[group * width + at] += 1;
         }
-        if let Some(measures) = measures {
+        if let Some((at, _)) = branch.filtered {
+            self.distinct[group * width + at] += measures.rows;
+        }
+        if is_first {
             self.heap_bytes += measures.heap_bytes();
             self.groups[group].merge(measures.clone());
         }
@@ -137,6 +149,10 @@ impl Grouped<'_> {
         }
         let (groups, distinct) = (std::mem::take(&mut self.groups), std::mem::take(&mut self.distinct));
         for (at, mut group) in groups.into_iter().enumerate() {
+            // Its rows have arrived after the scan that counts all.
+            if group.rows == 0 && !self.codec.labels.is_empty() {
+                continue;
+            }
             self.codec.decode(self.keys.get(at), row);
             self.finish(&mut group, &distinct[at * self.measures.len()..], row);
             if Interrupt::is_raised_here() { Err(EvalError::Interrupted) } else { sink(row, 1) }?;
@@ -149,10 +165,10 @@ impl Grouped<'_> {
     pub(super) fn finish(&mut self, group: &mut Measures, distinct: &[u64], row: &mut [Value]) {
         self.has_rows |= group.rows > 0;
         for (at, (measure, tally)) in self.measures.iter().zip(&mut self.tallies).enumerate() {
-            row[usize::from(measure.into)] = if measure.aggregate == Aggregate::Distinct {
-                Value::Number(distinct[at] as f64, Unit::Plain)
-            } else {
-                self.states.finish(measure, group, tally, self.focus.as_deref())
+            row[usize::from(measure.into)] = match measure.aggregate {
+                Aggregate::Distinct => Value::Number(distinct[at] as f64, Unit::Plain),
+                _ if self.filtered.contains(&at) => measure.of_rows(distinct[at].min(group.rows), group.rows),
+                _ => self.states.finish(measure, group, tally, self.focus.as_deref()),
             };
         }
     }

@@ -18,7 +18,7 @@ use crate::error::EvalError;
 use crate::groups::KeyList;
 use crate::inflation::source_bytes;
 use crate::pipeline::{RowLabels, as_text};
-use crate::question::{Batch, Branch, Input, Machine, Slot, Top, Value};
+use crate::question::{Batch, Branch, Input, Machine, Slot, Step, Top, Value};
 use crate::runner::FIXED_KEYS_BYTES_MAX;
 use crate::summary::Summary;
 
@@ -30,7 +30,7 @@ pub(in super::super) struct Asked {
     grain: Option<i64>,
     /// For each input, whether only its number and unit are needed.
     is_sample: Vec<bool>,
-    /// For each input, whether it is a part of the key as it stands, and whether a measure reads it so.
+    /// For each input, whether the key or a step needs it, and whether a measure reads it as it stands.
     is_key: Vec<bool>,
     is_measured: Vec<bool>,
     time: Option<Slot>,
@@ -58,6 +58,8 @@ struct Run {
     steps: (usize, usize),
     count: u64,
     times: [Timestamp; 2],
+    /// The end of its period, within which all times give the same results.
+    until: Option<Timestamp>,
 }
 
 /// Finds the runs of a block.
@@ -77,7 +79,7 @@ impl Asked {
             machine: Machine::new(&branch.program),
             grain: branch.grain(),
             is_sample: each(&|slot| samples.iter().any(|it| it.0 == slot)),
-            is_key: each(&|slot| branch.codec.labels.iter().any(|it| it.0 == slot)),
+            is_key: each(&|slot| branch.is_computed_with(slot)),
             is_measured: each(&|slot| branch.states.all().iter().any(|it| [it.of, it.time].contains(&Some(slot)))),
             time: branch.slot_of(&Input::Time),
             top: branch.top.as_ref().map(|(order, limit)| Top::new(order, *limit)),
@@ -211,7 +213,7 @@ impl LeafRunner {
                 None => outcomes.insert(row, self.find_inputs(asked, (rows, row), stream, outcomes.text(row))?),
             };
             let Some(found) = found else { continue };
-            let run = Run { found, last_row: row as u32, steps, count: rows.count_of(row), times: [time; 2] };
+            let run = Run { found, last_row: row as u32, steps, count: rows.count_of(row), times: [time; 2], until };
             self.stats.rows_kept += run.count;
             let codes = if has_keys && !is_single { asked.codes(rows, found, row) } else { (!is_single).then_some(0) };
             match codes.zip(until) {
@@ -259,17 +261,26 @@ impl LeafRunner {
         Ok(Some(first as u32))
     }
 
-    /// Returns the group of each run, if no step computes it. Among many groups, one search for all is faster, because the
+    /// Returns the group of each run, unless steps can multiply or drop its row, or a measure needs them. Among many groups, one search for all is faster, because the
     /// processor waits for their memory at once.
     fn place_runs(&mut self, asked: &mut Asked, rows: &Rows) -> Result<Vec<u32>, EvalError> {
         let (mut keys, mut places) = (KeyList::default(), Vec::new());
-        if asked.top.is_some() || !asked.branch.steps.is_empty() {
+        let branch = asked.branch.clone();
+        let only_computes = |step: &Step| branch.counts() && matches!(step, Step::Call(..) | Step::Extract(..));
+        if asked.top.is_some() || !branch.steps.iter().all(only_computes) {
             return Ok(places);
         }
+        let is_read = |slot: &Slot| branch.steps.iter().any(|step| step.reads().contains(slot));
+        let (reads_only_time, mut computed) =
+            (branch.inputs.iter().all(|(slot, input)| *input == Input::Time || !is_read(slot)), None);
         let inputs = Vec::from_iter((0..asked.is_key.len()).filter(|at| asked.is_key[*at]));
         for at in 0..asked.runs.len() {
             inputs.iter().for_each(|input| asked.load(rows, &{ asked.runs[at] }, *input));
-            asked.branch.codec.encode(&asked.row, &mut asked.key);
+            if computed.replace(asked.runs[at].until) != Some(asked.runs[at].until) || !reads_only_time {
+                self.interrupt.check()?;
+                asked.machine.run(&branch.steps, &mut asked.row, &mut |_| Ok(()))?;
+            }
+            branch.codec.encode(&asked.row, &mut asked.key);
             keys.push(&asked.key);
             if keys.size_bytes() >= PLACED_BYTES_MAX || at + 1 == asked.runs.len() {
                 self.series.place_all(&mut keys, &mut places)?;
@@ -301,7 +312,7 @@ impl LeafRunner {
         asked.gather(rows, run, &self.first_entries);
         let Asked { branch, machine, time, top, samples, row, key, .. } = asked;
         let (series, focus, count) = (&mut self.series, self.focus.as_deref(), run.count);
-        machine.run(&branch.steps, row, &mut |row| {
+        machine.run(if place.is_some() { &[] } else { &branch.steps }, row, &mut |row| {
             if let Some(top) = top {
                 top.add(row, count);
                 return Ok(());
