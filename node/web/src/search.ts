@@ -210,7 +210,8 @@ export async function run(): Promise<void> {
     if (place.value.line) await aimAt(place.value.line, signal);
     const [asked, range] = [Date.now(), rangeOf(place.value.span)];
     const [query, early] = place.value.words ? await searchWords(range, signal) : [place.value.query, null];
-    const current: Run = { begun, asked, query, range, signal, replies: [] };
+    const gaps = place.value.words ? translation.value?.gaps : undefined;
+    const current: Run = { begun, asked, query, range, signal, replies: gaps ? [gaps] : [] };
     running.value = current;
     if (isLogQuery(query)) await readLogs(current, early ?? new Lines(query, range, startOf(place.value), note));
     else await readSeries(current);

@@ -1,7 +1,7 @@
 // Searches in words. The node translates them to LogQL; the page only adds what was clicked.
 
 import { ALL, type Filter, isLogQuery, selector } from "./logql";
-import { askOwn, bounds, type Params } from "./node";
+import { askOwn, bounds, type Completeness, completenessOf, type Params } from "./node";
 import type * as api from "./openapi";
 import type { Range } from "./time";
 
@@ -17,10 +17,18 @@ export interface Search {
   trace: string | null;
 }
 
-export type Translation = Pick<api.Answers["GET words"], "query" | "is_logql" | "notes" | "is_question" | "search" | "filled">;
+export type Translation = Pick<api.Answers["GET words"], "query" | "is_logql" | "notes" | "is_question" | "search" | "filled"> & {
+  /** The records that were missing while the node chose the readings. All answers of the query lack them, too. */
+  gaps?: Completeness;
+};
 
-export const translate = async ({ query, words }: Search, range: Range, signal: AbortSignal): Promise<Translation> =>
-  (await askOwn<Translation>("words", { words, query, questions: String(!METRIC.test(words)), ...bounds(range) }, signal)).data;
+async function askWords(params: Params, signal?: AbortSignal): Promise<Translation> {
+  const reply = await askOwn<Translation>("words", params, signal);
+  return { ...reply.data, gaps: reply.complete ? undefined : completenessOf(reply) };
+}
+
+export const translate = ({ query, words }: Search, range: Range, signal: AbortSignal): Promise<Translation> =>
+  askWords({ words, query, questions: String(!METRIC.test(words)), ...bounds(range) }, signal);
 
 /** Returns the search and the rest of a translated text. A star stands for no words. */
 export function splitBy({ is_question, search, filled }: Translation, typed: string): [words: string, stages: string] {
@@ -36,15 +44,14 @@ export const questionOf = ({ words, stages = "" }: Pick<Search, "words" | "stage
   `${words || (/^(\||$)/.test(stages) ? "*" : "")} ${stages}`.trim();
 
 /** Like `translate`, for a query that is kept. It also finds the lines of streams that the range lacks. */
-export async function translateLasting(
+export function translateLasting(
   { query, words }: Search,
   range: Range,
   signal?: AbortSignal,
   /** Further parameters of the route. */
   more?: Params,
 ): Promise<Translation> {
-  const params = { words, query, lasting: "true", questions: "true", ...more, ...bounds(range) };
-  return (await askOwn<Translation>("words", params, signal)).data;
+  return askWords({ words, query, lasting: "true", questions: "true", ...more, ...bounds(range) }, signal);
 }
 
 /** Returns the likely translation of plain words, so that their search need not wait for the node's. */

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use logmesh_experiment::{Design, EventList, Names, Report, SHARDS, Units};
 use logmesh_logql::{Budget, FieldScan, LogExpr};
-use logmesh_protocol::query::Claim;
+use logmesh_protocol::query::{Claim, Completeness};
 use logmesh_protocol::time::TimeRange;
 
 use super::discarded::Lines;
@@ -28,6 +28,8 @@ pub struct Experiment {
     pub logs: Vec<LogExpr>,
     /// Whether exposures have a group.
     pub has_groups: bool,
+    /// The gaps of the queries that have translated words.
+    pub gaps: Completeness,
 }
 
 /// The passes of an experiment so far.
@@ -42,7 +44,7 @@ impl QueryService {
     pub async fn experiment(
         &self,
         scope: &Scope,
-        Experiment { design, range, sources, logs, has_groups }: Experiment,
+        Experiment { design, range, sources, logs, has_groups, gaps }: Experiment,
     ) -> Result<Evaluated<Report>, QueryError> {
         let discarded = self.discarded(scope, Lines::all(logs, range)).await?;
         let measures = Vec::from_iter(design.outcomes.iter().map(|outcome| outcome.measure));
@@ -51,7 +53,7 @@ impl QueryService {
             UnitScan { range, sources, measures, seed, first: 0, method, bytes_max: 0, budget: Budget::default() };
         let passes = Passes { scan, names: Names::default(), tally: Tally::default() };
         let Evaluated { result: Passes { tally, .. }, completeness, admitted } =
-            self.join(scope, range, passes).await?.doubting(discarded);
+            self.join(scope, range, passes).await?.doubting(discarded).doubting(gaps);
         let is_complete = completeness.supports(Claim::Representative);
         let report = move || Report::new(&design, &tally.into_counts(design.outcomes.len(), has_groups, is_complete));
         Ok(Evaluated { result: self.run_blocking(report).await?, completeness, admitted })

@@ -27,16 +27,21 @@ pub(super) trait Join: Send + 'static {
 }
 
 impl QueryService {
-    /// Reads the parameter `name`, which has words or LogQL.
+    /// Reads the parameter `name`, which has words or LogQL. Adds the gaps of their translation to `gaps`.
     pub async fn log_query(
         &self,
         scope: &Scope,
         range: TimeRange,
         (name, text): (&str, &str),
+        gaps: &mut Completeness,
     ) -> Result<LogExpr, QueryError> {
         let text = match is_meant_as_logql(text) {
             true => text.to_owned(),
-            false => WordSearch::new(self, scope, all_streams(), range).translate(text).await?.query,
+            false => {
+                let (translation, own) = WordSearch::new(self, scope, all_streams(), range).translate(text).await?;
+                combine(gaps, own);
+                translation.query
+            }
         };
         let invalid = |why: String| QueryError::Invalid(format!("parameter {name}: {why}"));
         match parse_request(&text).map_err(|error| invalid(error.to_string()))? {

@@ -85,6 +85,7 @@ pub use mask::{ALL_FIELDS, Deleted, Masks, Quoted, Texts, comments_for, conceal,
 pub use matching::Watched;
 pub use overview::StreamSet;
 pub use pacing::{Awaited, Pacer};
+pub use quality::Predictions;
 pub use question::{Asking, ROWS_MAX};
 pub use service::{Cost, Evaluated, QueryService};
 pub use slices::{Progress, Slice, Sliced, Slices};

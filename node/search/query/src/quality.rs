@@ -8,7 +8,7 @@ use logmesh_experiment::quality::{CaseList, CaseNames, Cases, Plan, Question, Re
 use logmesh_logql::{
     Budget, ERROR, ERROR_DETAILS, Extraction, FieldScan, LabelPick, LogExpr, Stage, class_spelling, label_of,
 };
-use logmesh_protocol::query::Claim;
+use logmesh_protocol::query::{Claim, Completeness};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
 use super::discarded::Lines;
@@ -26,13 +26,23 @@ struct Passes {
     tally: Tally,
 }
 
+/// The lines with the predictions of a model.
+pub struct Predictions<'a> {
+    /// Their query.
+    pub log: &'a LogExpr,
+    /// Their times. The range is not empty.
+    pub range: TimeRange,
+    /// The gaps of the queries that have translated words to `log`.
+    pub gaps: Completeness,
+}
+
 impl QueryService {
-    /// Returns the report on the `predictions` of a range that is not empty, with the outcomes up to `now`.
+    /// Returns the report on some predictions, with the outcomes up to `now`.
     pub async fn quality(
         &self,
         scope: &Scope,
         question: &Question,
-        (predictions, range): (&LogExpr, TimeRange),
+        Predictions { log: predictions, range, mut gaps }: Predictions<'_>,
         now: Timestamp,
     ) -> Result<Evaluated<Report>, QueryError> {
         let mut question = question.clone();
@@ -40,7 +50,7 @@ impl QueryService {
             *class = String::from_utf8_lossy(&class_spelling(class.as_bytes())).into_owned();
         }
         let wide = TimeRange { start: range.start.saturating_sub(EARLY_MAX), end: now.max(range.end) };
-        let outcomes = self.log_query(scope, wide, ("outcome", &question.outcome)).await?;
+        let outcomes = self.log_query(scope, wide, ("outcome", &question.outcome), &mut gaps).await?;
         let sources = sources(&question, (predictions, range), (&outcomes, wide))?;
         let of_predictions = self.discarded(scope, Lines::all(vec![predictions.clone()], range)).await?;
         let of_outcomes =
@@ -51,7 +61,7 @@ impl QueryService {
         let scan = CaseScan { range: wide, sources, plan, names: lists, first: 0, joins: false, bytes_max: 0, budget };
         let passes = Passes { scan, names, read: Read::default(), tally: Tally::default() };
         let Evaluated { result: Passes { names, read, tally, .. }, completeness, admitted } =
-            self.join(scope, wide, passes).await?.doubting(of_predictions).doubting(of_outcomes);
+            self.join(scope, wide, passes).await?.doubting(of_predictions).doubting(of_outcomes).doubting(gaps);
         let is_complete = completeness.supports(Claim::Representative);
         let report = move || Report::new((&question, &plan), tally, &read, &names.lists(), is_complete);
         let [start, end] = [start, end].map(|nanos| nanos / 1_000_000_000);

@@ -119,14 +119,43 @@ impl Inquiry<'_> {
         let rows_max = if set_of.is_some() { VALUES_MAX } else { *rows_max };
         let zone = zone.iana_name().unwrap_or("UTC");
         let mut context = Context { tables, sets, zone, rows_max, set_of, has_unknown_services: false };
-        let (log, mut plan) =
-            (Box::pin(self.search(question)).await?, question.lower(&context).map_err(QueryError::invalid)?);
-        if plan.fields.iter().any(|key| key == SERVICE_NAME) {
-            let unknown = Matcher { name: SERVICE_NAME.into(), op: MatchOp::Equal, value: "unknown_service".into() };
-            context.has_unknown_services = self.within(log.clone()).has_streams(unknown).await?;
+        let notes = self.notes.len();
+        let hoped = Box::pin(self.search(question, true)).await?;
+        let (mut plan, mut log, mut evaluated) =
+            Box::pin(self.first_answer(question, &mut context, hoped.clone())).await?;
+        if !evaluated.result.has_lines {
+            evaluated.admitted = None;
+            let hoped_notes = self.notes.split_off(notes);
+            let tried = Box::pin(self.search(question, false)).await?;
+            if tried == hoped {
+                self.notes.splice(notes.., hoped_notes);
+            } else {
+                (plan, log, evaluated) = Box::pin(self.first_answer(question, &mut context, tried)).await?;
+            }
         }
-        if context.has_unknown_services {
+        let lists = Box::pin(self.explain_gaps(question, (&plan, &log), &mut evaluated)).await?;
+        if !lists.is_empty() {
             plan = question.lower(&context).map_err(QueryError::invalid)?;
+            evaluated = Box::pin(self.run_from_edge(&mut plan, &with_lists(log, &lists))).await?;
+        }
+        combine(&mut self.completeness.lock(), evaluated.completeness.clone());
+        Ok((plan, evaluated))
+    }
+
+    /// Plans a question for the lines of `log`, and runs it. Also returns the query that extracts its fields.
+    async fn first_answer(
+        &mut self,
+        question: &Question,
+        context: &mut Context<'_>,
+        log: LogExpr,
+    ) -> Result<(Lowered, LogExpr, Evaluated<Answered>), QueryError> {
+        let mut plan = question.lower(context).map_err(QueryError::invalid)?;
+        if !context.has_unknown_services && plan.fields.iter().any(|key| key == SERVICE_NAME) {
+            let unknown = Matcher { name: SERVICE_NAME.into(), op: MatchOp::Equal, value: "unknown_service".into() };
+            if self.within(log.clone()).has_streams(unknown).await? {
+                context.has_unknown_services = true;
+                plan = question.lower(context).map_err(QueryError::invalid)?;
+            }
         }
         if plan.program.tables.iter().map(|table| table.text_bytes()).sum::<usize>() > TABLES_BYTES_MAX {
             return Err(QueryError::invalid(format!(
@@ -134,15 +163,8 @@ impl Inquiry<'_> {
             )));
         }
         let log = self.with_fields(log, &plan).await?;
-        let program = plan.program.clone();
-        let mut evaluated = Box::pin(self.run_from_edge(&mut plan, &log)).await?;
-        let lists = Box::pin(self.explain_gaps(question, (&plan, &log), &mut evaluated)).await?;
-        if !lists.is_empty() {
-            plan.program = program;
-            evaluated = Box::pin(self.run_from_edge(&mut plan, &with_lists(log, &lists))).await?;
-        }
-        combine(&mut self.completeness.lock(), evaluated.completeness.clone());
-        Ok((plan, evaluated))
+        let evaluated = Box::pin(self.run_from_edge(&mut plan, &log)).await?;
+        Ok((plan, log, evaluated))
     }
 
     /// Notes why a search has found nothing. Returns the keys of the columns that are empty because they are arrays or objects.
@@ -178,8 +200,8 @@ impl Inquiry<'_> {
         Ok(set_of_texts(&Vec::from_iter(rows.iter().map(|row| row[0].text()))))
     }
 
-    /// Returns the query for the search of a question, and for its first filters.
-    async fn search(&mut self, question: &Question) -> Result<LogExpr, QueryError> {
+    /// Returns the query for the search of a question, and for its first filters. See [`WordSearch::asking`].
+    async fn search(&mut self, question: &Question, is_hopeful: bool) -> Result<LogExpr, QueryError> {
         let (mut log, is_logql) =
             (self.asking.within.clone().unwrap_or_else(all_streams), is_meant_as_logql(question.search()));
         if let Some(Expr::Log(own)) =
@@ -191,7 +213,8 @@ impl Inquiry<'_> {
         }
         let texts = (!is_logql).then(|| question.search()).into_iter().chain(question.filters());
         for text in Vec::from_iter(texts.filter(|text| !matches!(*text, "" | "*"))) {
-            let (found, notes) = self.within(log).asking(self.asking.is_lasting).translate_to_log(text).await?;
+            let (found, notes) =
+                self.within(log).asking(self.asking.is_lasting, is_hopeful).translate_to_log(text).await?;
             log = found;
             self.notes.extend(notes);
         }

@@ -77,11 +77,13 @@ async fn a_word_selects_no_streams_while_a_node_is_away() {
     let (node, scope, range) = (Node::start(&[]).await, scope(), TimeRange { start: at(0), end: at(LINES) });
     let logmesh_logql::Expr::Log(log) = parse(ERRORS).unwrap() else { panic!() };
     let translate =
-        async || WordSearch::new(&node.service, &scope, log.clone(), range).translate("job:j").await.unwrap().query;
-    assert!(!translate().await.contains("| fields"));
+        async || WordSearch::new(&node.service, &scope, log.clone(), range).translate("job:j").await.unwrap();
+    let (translation, gaps) = translate().await;
+    assert!(!translation.query.contains("| fields") && gaps.complete);
     // Its lines may have this name as a field.
     node.see(NodeId::from_bytes([9; 32]), false);
-    assert!(translate().await.contains("| fields"));
+    let (translation, gaps) = translate().await;
+    assert!(translation.query.contains("| fields") && !gaps.complete);
 }
 
 #[tokio::test]

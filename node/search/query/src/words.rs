@@ -42,6 +42,8 @@ pub struct WordSearch<'a> {
     reads_messages: bool,
     /// Whether the query must also be right for other lines than those of `range`.
     is_lasting: bool,
+    /// Whether the caller translates the words again if their query finds no line.
+    is_hopeful: bool,
     /// Whether the test of a label also finds a field with its name. Rules must not, because a line can forge a field.
     sees_hidden: bool,
     /// Whether no line shows what a name of the search means.
@@ -57,6 +59,17 @@ pub struct WordSearch<'a> {
     gaps: Arc<Mutex<Completeness>>,
 }
 
+/// What the lines show of a term.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sighting {
+    /// One passes it.
+    Term,
+    /// None does, but one may pass another reading.
+    Possible,
+    /// None has its value anywhere.
+    Nothing,
+}
+
 impl<'a> WordSearch<'a> {
     /// Returns a search within the lines of a query.
     pub fn new(service: &'a QueryService, scope: &'a Scope, within: LogExpr, range: TimeRange) -> Self {
@@ -69,6 +82,7 @@ impl<'a> WordSearch<'a> {
             labels: None,
             reads_messages: false,
             is_lasting: false,
+            is_hopeful: false,
             sees_hidden: true,
             has_unknown_name: false,
             fields: Vec::new(),
@@ -85,9 +99,10 @@ impl<'a> WordSearch<'a> {
         Self { is_lasting: true, sees_hidden: false, ..self }
     }
 
-    /// Returns the search for a question, which may be kept.
-    pub(super) fn asking(self, is_lasting: bool) -> Self {
-        Self { is_lasting, ..self }
+    /// Returns the search for a question, which may be kept. If it `is_hopeful`, it does not try whether lines pass the terms
+    /// that all must pass, because any line of the answer shows that.
+    pub(super) fn asking(self, is_lasting: bool, is_hopeful: bool) -> Self {
+        Self { is_lasting, is_hopeful, ..self }
     }
 
     /// Returns the search that adds to `gaps` what its queries have missed. An answer that rests on them has these gaps, too.
@@ -100,26 +115,22 @@ impl<'a> WordSearch<'a> {
         Self { fields: fields.into_iter().map(Into::into).collect(), ..self }
     }
 
-    /// Returns the query for a text.
-    pub async fn translate(mut self, text: &str) -> Result<Translation, QueryError> {
+    /// Returns the query for a text, and the gaps of the queries that have chosen its readings. Its answers have these gaps, too.
+    pub async fn translate(mut self, text: &str) -> Result<(Translation, Completeness), QueryError> {
         let (query, words) = self.understand(text).await?;
-        Ok(Translation {
-            query: query.to_string(),
-            highlights: words.highlights(),
-            notes: self.notes,
-            ..Translation::default()
-        })
+        let (query, highlights, gaps) = (query.to_string(), words.highlights(), self.gaps.lock().clone());
+        Ok((Translation { query, highlights, notes: self.notes, ..Translation::default() }, gaps))
     }
 
     /// Like [`WordSearch::translate`], but for the search of a text that may be a question or LogQL.
-    pub async fn translate_question(self, text: &str) -> Result<Translation, QueryError> {
+    pub async fn translate_question(self, text: &str) -> Result<(Translation, Completeness), QueryError> {
         let question = Question::read(text).map_err(QueryError::invalid)?;
         let search = question.search().to_owned();
-        let translation = match is_meant_as_logql(&search) {
-            true => Translation { query: search.clone(), is_logql: true, ..Translation::default() },
+        let (translation, gaps) = match is_meant_as_logql(&search) {
+            true => (Translation::of_logql(&search), Completeness::default()),
             false => self.translate(&search).await?,
         };
-        Ok(Translation { is_question: true, search, ..translation })
+        Ok((Translation { is_question: true, search, ..translation }, gaps))
     }
 
     /// Like [`WordSearch::translate`], but returns the tree and the notes.
@@ -192,12 +203,10 @@ impl<'a> WordSearch<'a> {
     }
 
     fn query_with(&self, words: &Words, fields: &[String]) -> Result<LogExpr, QueryError> {
-        let computes =
-            |stage: &Stage| !matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(_) | Stage::Fields(_));
         let is_stored = |name: &str| {
             let labels = self.labels.as_ref().filter(|_| self.sees_all_streams() && !self.has_unknown_name);
             let may_be_label = labels.is_none_or(|labels| labels.contains(name));
-            !may_be_label && !name.starts_with(DETECTED_LEVEL) && !self.within.stages.iter().any(computes)
+            !may_be_label && !name.starts_with(DETECTED_LEVEL) && !self.computes()
         };
         // The value of a saved field can be a part of a word.
         let is_in_text = |name: &str| is_stored(name) && !self.is_saved(name);
@@ -216,6 +225,14 @@ impl<'a> WordSearch<'a> {
             read_messages(&mut query);
         }
         Ok(query)
+    }
+
+    /// Whether the query within which the words are searched can give a line values that are not in its text.
+    fn computes(&self) -> bool {
+        self.within
+            .stages
+            .iter()
+            .any(|it| !matches!(it, Stage::LineFilter(_) | Stage::LabelFilter(_) | Stage::Fields(_)))
     }
 
     pub(super) fn is_saved(&self, name: &str) -> bool {
@@ -238,7 +255,9 @@ impl<'a> WordSearch<'a> {
             self.convert_to_label(test).await?;
         }
         let selecting = Vec::from_iter(clauses.iter().filter(|clause| self.selects(clause)).cloned());
-        let are_found = !selecting.is_empty() && self.finds_together(&terms, &clauses).await?;
+        let are_demanded = clauses.iter().all(|clause| matches!(clause.node, Node::Term(_)));
+        let are_found =
+            are_demanded && (self.is_hopeful || (!selecting.is_empty() && self.finds_together(&terms).await?));
         for term in terms {
             if !are_found {
                 self.complete(term).await?;
@@ -299,12 +318,11 @@ impl<'a> WordSearch<'a> {
         matches!(test, Test::Field(key, _) if self.labels.as_ref().is_some_and(|it| it.contains(&label_of(key))))
     }
 
-    /// Returns whether one line passes all these terms, if `clauses` demand that. In few streams, this one search costs less
+    /// Returns whether one line passes all these terms. In few streams, this one search costs less
     /// than one for each term in all.
-    async fn finds_together(&mut self, terms: &[&mut Term], clauses: &[Clause]) -> Result<bool, QueryError> {
+    async fn finds_together(&mut self, terms: &[&mut Term]) -> Result<bool, QueryError> {
         let each = terms.iter().flat_map(|term| Words::of(term.tests.clone()).clauses).collect();
-        let are_demanded = clauses.iter().all(|clause| matches!(clause.node, Node::Term(_)));
-        Ok(terms.len() > 1 && are_demanded && self.finds_likely(&Words::with(each)).await?)
+        Ok(terms.len() > 1 && self.finds_likely(&Words::with(each)).await?)
     }
 
     /// Adds other readings to the test of a field that finds nothing. It keeps its own, so that a saved query finds the lines
@@ -313,11 +331,12 @@ impl<'a> WordSearch<'a> {
         let value = term.tests.iter().find_map(Test::value).cloned();
         let is_exact = matches!(value, Some(Value::Exact(_) | Value::Present)) && term.others.is_empty();
         let is_saved = term.tests.iter().any(|test| matches!(test, Test::Field(name, _) if self.is_saved(name)));
-        if is_exact || is_saved || self.finds_likely(&Words::of(term.tests.clone())).await? {
+        let sighting = if is_exact || is_saved { Sighting::Term } else { self.look_for(term).await? };
+        if sighting == Sighting::Term {
             return Ok(());
         }
-        let mut found = Vec::new();
-        for other in &term.others {
+        let (mut found, may_occur) = (Vec::new(), sighting == Sighting::Possible);
+        for other in term.others.iter().filter(|_| may_occur) {
             let mark = if let Test::Item(path, _) = other { Some(last_word(path)) } else { None };
             let query = self.trial(other, mark.map(|name| format!(r#"{name}_*"\s*:\s*\["#)))?;
             found.extend(self.has_line(query).await?.then(|| other.clone()));
@@ -329,9 +348,10 @@ impl<'a> WordSearch<'a> {
         if let Some(test @ Test::Field(key, _)) = tests.iter().find(|test| test.value().is_some())
             && key != DETECTED_LEVEL
         {
-            let name = &label_of(key);
-            is_known |= self.add_spellings(term, name, test).await?;
-            is_known |= self.find_in_messages(name, test).await?;
+            let (name, may_pass) = (&label_of(key), may_occur || !is_known);
+            let sample = if may_pass { self.sample_of_spellings(name, test).await? } else { Vec::new() };
+            is_known |= self.add_spellings(term, name, &sample);
+            is_known |= may_pass && self.find_in_messages(name, test).await?;
         }
         if !is_known {
             is_known = self.add_cases(term).await?;
@@ -348,12 +368,39 @@ impl<'a> WordSearch<'a> {
         Ok(())
     }
 
-    /// Adds the names that differ from that of a term in case or in a leading `@`. Returns whether lines have one.
-    async fn add_spellings(&mut self, term: &mut Term, name: &str, test: &Test) -> Result<bool, QueryError> {
+    /// Looks for a line that passes a term. If the value must be in the text of a line, one search of the index usually decides
+    /// for all readings.
+    async fn look_for(&mut self, term: &Term) -> Result<Sighting, QueryError> {
+        let (query, mut ranges) = (self.query(&Words::of(term.tests.clone()))?, Vec::from_iter(self.newest()));
+        let is_in_line = |test: &&Test| !self.is_label(test) && !is_level(test) && !self.computes();
+        let texts = term.tests.iter().chain(&term.others).map(|test| Some(test).filter(is_in_line)?.as_text());
+        if let Some(texts) = texts.map(|text| text.map(Test::Text)).collect::<Option<Vec<_>>>() {
+            if self.has_line_within(&query, std::mem::take(&mut ranges)).await? {
+                return Ok(Sighting::Term);
+            }
+            let streams = self.lines(self.query(&Words::of(texts))?, self.range, 1).await?;
+            let Some(entry) = streams.iter().flat_map(|stream| &stream.entries).next() else {
+                return Ok(Sighting::Nothing);
+            };
+            ranges.push(TimeRange {
+                start: entry.timestamp,
+                end: entry.timestamp.saturating_add(Duration::from_nanos(1)),
+            });
+        }
+        ranges.push(self.range);
+        Ok(if self.has_line_within(&query, ranges).await? { Sighting::Term } else { Sighting::Possible })
+    }
+
+    /// Returns some lines that pass a test, or would with another spelling of its name.
+    async fn sample_of_spellings(&mut self, name: &str, test: &Test) -> Result<Vec<Stream>, QueryError> {
         let mut query = self.trial(test, Some(format!(r#"(?i){}_*"?\s*[:=]"#, last_word(name))))?;
         query.stages.retain(|stage| self.within.stages.contains(stage) || !matches!(stage, Stage::LabelFilter(_)));
-        let streams = self.lines(query, self.range, SAMPLE_LINES).await?;
-        let parsed = streams.iter().flat_map(|stream| &stream.entries).flat_map(|entry| &entry.parsed);
+        self.lines(query, self.range, SAMPLE_LINES).await
+    }
+
+    /// Adds the names that differ from that of a term in case or in a leading `@`. Returns whether labels or the `sample` have one.
+    fn add_spellings(&self, term: &mut Term, name: &str, sample: &[Stream]) -> bool {
+        let parsed = sample.iter().flat_map(|stream| &stream.entries).flat_map(|entry| &entry.parsed);
         let mut names = BTreeSet::from_iter(parsed.map(|(other, _)| other).chain(self.labels.iter().flatten()));
         names.retain(|other| other.trim_start_matches('_').eq_ignore_ascii_case(name.trim_start_matches('_')));
         let values = term.tests.iter().filter(|test| matches!(test, Test::Field(key, _) if label_of(key) == name));
@@ -361,7 +408,7 @@ impl<'a> WordSearch<'a> {
         for other in names.iter().filter(|other| other.as_str() != name) {
             term.tests.extend(values.iter().map(|value| Test::Field((*other).clone(), value.clone())));
         }
-        Ok(!names.is_empty())
+        !names.is_empty()
     }
 
     /// Adds the usual cases of a name that lines have. The text of a line shows neither the columns of a table nor other
@@ -468,9 +515,17 @@ impl<'a> WordSearch<'a> {
 
     /// Like [`Self::finds`], for a search that probably finds many lines. The newest ones spare it a plan for the whole range.
     async fn finds_likely(&mut self, words: &Words) -> Result<bool, QueryError> {
-        let (query, start) = (self.query(words)?, self.range.end.saturating_sub(NEWEST));
-        let newest = (start.saturating_sub(NEWEST) > self.range.start).then_some(TimeRange { start, ..self.range });
-        for range in newest.into_iter().chain([self.range]) {
+        self.has_line_within(&self.query(words)?, Vec::from_iter(self.newest().into_iter().chain([self.range]))).await
+    }
+
+    /// Returns the end of the range, unless the range is short.
+    fn newest(&self) -> Option<TimeRange> {
+        let start = self.range.end.saturating_sub(NEWEST);
+        (start.saturating_sub(NEWEST) > self.range.start).then_some(TimeRange { start, ..self.range })
+    }
+
+    async fn has_line_within(&mut self, query: &LogExpr, ranges: Vec<TimeRange>) -> Result<bool, QueryError> {
+        for range in ranges {
             if !self.lines(query.clone(), range, 1).await?.is_empty() {
                 return Ok(true);
             }

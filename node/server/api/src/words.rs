@@ -23,6 +23,13 @@ pub struct Translation {
     pub filled: Option<String>,
 }
 
+impl Translation {
+    /// Returns the answer for a text that is LogQL already.
+    pub fn of_logql(text: &str) -> Self {
+        Self { query: text.to_owned(), is_logql: true, ..Self::default() }
+    }
+}
+
 /// The answer of [`WHY_PATH`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]

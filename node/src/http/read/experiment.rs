@@ -8,6 +8,7 @@ use axum::response::Response;
 use logmesh_analysis::words::all_streams;
 use logmesh_experiment::{Design, Measure, Note, OUTCOMES_MAX, Outcome, Tolerance};
 use logmesh_logql::{Expr, FieldScan, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
+use logmesh_protocol::query::Completeness;
 use logmesh_query::Experiment;
 use logmesh_runtime::clock::rfc3339;
 use serde_json::json;
@@ -46,18 +47,19 @@ async fn read(app: &App, request: &ReadRequest) -> Result<(Experiment, Option<No
         }
     };
     let (mut outcomes, split) = (outcomes(params, units[0])?, parsed("split", params.first("split"))?);
+    let (queries, scope, mut gaps) = (&app.queries, &request.scope, Completeness::default());
     let exposure = match (key, params.first("exposure")) {
         (Some(key), None) => evaluations(all_streams(), key),
         (Some(key), Some(text)) => {
-            evaluations(app.queries.log_query(&request.scope, range, ("exposure", text)).await?, key)
+            evaluations(queries.log_query(scope, range, ("exposure", text), &mut gaps).await?, key)
         }
-        (None, _) => app.queries.log_query(&request.scope, range, ("exposure", params.required("exposure")?)).await?,
+        (None, _) => queries.log_query(scope, range, ("exposure", params.required("exposure")?), &mut gaps).await?,
     };
     let keys = [units.clone(), variants.clone(), Vec::from_iter(by)];
     let mut sources = vec![FieldScan::new(&exposure, keys, None, range).map_err(bad_request)?];
     let mut logs = vec![exposure.clone()];
     for outcome in &mut outcomes {
-        let log = app.queries.log_query(&request.scope, range, ("outcome", &outcome.query)).await?;
+        let log = queries.log_query(scope, range, ("outcome", &outcome.query), &mut gaps).await?;
         let unit = if outcome.unit == units[0] { units.clone() } else { vec![outcome.unit.as_str()] };
         let scan = FieldScan::new(&log, [unit, Vec::new(), Vec::new()], outcome.value.as_deref(), range);
         sources.push(scan.map_err(bad_request)?);
@@ -76,7 +78,7 @@ async fn read(app: &App, request: &ReadRequest) -> Result<(Experiment, Option<No
         split,
         is_final,
     };
-    Ok((Experiment { design, range, sources, logs, has_groups: by.is_some() }, earlier))
+    Ok((Experiment { design, range, sources, logs, has_groups: by.is_some(), gaps }, earlier))
 }
 
 /// Returns the outcomes, with their queries as they were typed. The nth value of a parameter belongs to the nth outcome.

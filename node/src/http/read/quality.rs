@@ -6,7 +6,9 @@ use axum::extract::State;
 use axum::response::Response;
 use logmesh_experiment::quality::{PARAMETERS, Question};
 use logmesh_logql::parse_duration;
+use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::TimeRange;
+use logmesh_query::Predictions;
 use logmesh_runtime::clock::Clock;
 use serde_json::json;
 
@@ -30,8 +32,9 @@ pub(in super::super) async fn quality(State(app): State<SharedApp>, request: Htt
     // The outcomes are read up to now.
     request.allowed_range(TimeRange { end: range.end.max(now), ..range })?;
     let text = request.params.required("prediction")?;
-    let predictions = app.queries.log_query(&request.scope, range, ("prediction", text)).await?;
-    let report = app.queries.quality(&request.scope, &question, (&predictions, range), now).await?;
+    let mut gaps = Completeness::default();
+    let log = &app.queries.log_query(&request.scope, range, ("prediction", text), &mut gaps).await?;
+    let report = app.queries.quality(&request.scope, &question, Predictions { log, range, gaps }, now).await?;
     request.answer(&json!(report.result).to_string(), &report.completeness)
 }
 

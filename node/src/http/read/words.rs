@@ -23,16 +23,15 @@ pub(in super::super) async fn words(State(app): State<SharedApp>, request: HttpR
     let request = ReadRequest::read(&app, request).await?;
     let typed = request.params.first("words").unwrap_or_default();
     let text = &with_variables(typed, request.params.iter()).map_err(Refused::bad_request)?;
-    let mut translation = match is_meant_as_logql(text) && !request.params.flag("force")? {
+    let (mut translation, gaps) = match is_meant_as_logql(text) && !request.params.flag("force")? {
         _ if request.params.flag("questions")? && is_question(text) => {
             search(&app, &request)?.translate_question(text).await?
         }
-        true => Translation { query: text.to_owned(), is_logql: true, ..Translation::default() },
+        true => (Translation::of_logql(text), Completeness::default()),
         false => search(&app, &request)?.translate(text).await?,
     };
     translation.filled = (text != typed).then(|| text.clone());
-    // The translation contains no records. The answer to the query says whether it is complete.
-    request.answer_bare(json!(translation), &Completeness::default())
+    request.answer_bare(json!(translation), &gaps)
 }
 
 /// `/logmesh/v1/words/why`

@@ -29,7 +29,7 @@ use super::node_names::warn_with_names;
 use super::output::{human_count, stdout, warn};
 use super::period::Period;
 use super::query::ANSWER_TIMEOUT;
-use super::words::{Searching, is_words};
+use super::words::{Searching, Translated, is_words};
 use super::{Exit, Failure};
 
 /// Writes the entries of a query to files.
@@ -72,11 +72,11 @@ impl Export {
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let (client, bucket) = (self.target.client(ANSWER_TIMEOUT)?, self.bucket.open(&self.out)?);
         self.fields.check()?;
-        let logql = self.logql(&client)?;
-        let allowed = source::describe(&client, self.tenant.as_deref(), &logql, &self.period.parameters())?;
+        let query = self.logql(&client)?;
+        let allowed = source::describe(&client, self.tenant.as_deref(), &query.logql, &self.period.parameters())?;
         let range = TimeRange { start: Timestamp::from_nanos(allowed.start), end: Timestamp::from_nanos(allowed.end) };
         let destination = Destination::open(bucket, self.temp_dir.as_deref())?;
-        let new = Manifest::new(&self.query, logql, allowed.selector, self.format.unwrap_or(Format::Parquet));
+        let new = Manifest::new(&self.query, query, allowed.selector, self.format.unwrap_or(Format::Parquet));
         let mut manifest = match destination.manifest()? {
             Some(earlier) => self.continued(earlier, &new)?,
             None => new,
@@ -97,7 +97,7 @@ impl Export {
         Ok(if manifest.complete { Exit::Done } else { Exit::Incomplete })
     }
 
-    fn logql(&self, client: &Client) -> Result<String, Failure> {
+    fn logql(&self, client: &Client) -> Result<Translated, Failure> {
         if self.words || is_words(&self.query) {
             let (tenant, range) = (self.tenant.as_deref(), &self.period.parameters());
             return Searching { client, tenant, range }.translate_aloud(&self.query);
@@ -106,8 +106,8 @@ impl Export {
             Ok(Expr::Metric(_)) => Err(Failure::Usage(
                 "an export needs a log query, such as '{app=\"web\"}'; --words searches for this text".to_owned(),
             )),
-            Ok(log) => Ok(log.to_string()),
-            Err(_) => Ok(self.query.clone()),
+            Ok(log) => Ok(Translated::typed(&log.to_string())),
+            Err(_) => Ok(Translated::typed(&self.query)),
         }
     }
 
@@ -127,7 +127,8 @@ impl Export {
         } else if earlier.columns.as_ref().is_some_and(|columns| !self.fields.agree_with(columns)) {
             "has other fields".to_owned()
         } else {
-            return Ok(earlier);
+            let is_confirmed = earlier.logql == new.logql && !new.logql_has_gap;
+            return Ok(Manifest { logql_has_gap: earlier.logql_has_gap && !is_confirmed, ..earlier });
         };
         Err(Failure::Usage(format!("the export in {} {difference}; choose another place, or empty this one", self.out)))
     }

@@ -20,7 +20,7 @@ use super::node_names::warn_with_names;
 use super::output::{Colour, Paint, counted, human_count, printable, stdout, table, warn};
 use super::period::{HasStart, Period, now, parse_time};
 use super::query::{ANSWER_TIMEOUT, Waiting, get_when_ready};
-use super::words::{Searching, is_words};
+use super::words::{Searching, Translated, is_words};
 use super::{Exit, Failure};
 
 /// Lists the patterns of lines.
@@ -91,10 +91,11 @@ impl Patterns {
             self.period.from = Some(start);
         }
         let (client, waiting) = (self.target.client(ANSWER_TIMEOUT)?, Waiting::begin());
-        let log = self.log(&client)?;
+        let (log, query) = self.log(&client)?;
         let recent = Period { from: self.new_since.or(self.period.from), ..self.period.clone() };
         let limit = if self.new_since.is_some() { u32::MAX } else { self.limit };
         let mut reply = self.count(&client, &log, recent.parameters(), limit)?;
+        query.doubt(&mut reply.state.complete, &mut reply.warnings);
         let compared = self.new_since.map(|since| self.keep_new(&client, &log, since, &mut reply)).transpose()?;
         waiting.end();
         // A pattern can seem new only because its earlier lines are missing.
@@ -106,11 +107,12 @@ impl Patterns {
         Ok(if is_refused { Exit::Incomplete } else { Exit::Done })
     }
 
-    fn log(&self, client: &Client) -> Result<LogExpr, Failure> {
+    fn log(&self, client: &Client) -> Result<(LogExpr, Translated), Failure> {
         let searching = Searching { client, tenant: self.tenant.as_deref(), range: &self.period.parameters() };
         let is_words = self.words || !self.typed.contains('{') || is_words(&self.typed);
-        match parse(&if is_words { searching.translate(&self.typed, "")? } else { self.typed.clone() }) {
-            Ok(Expr::Log(log)) => Ok(log),
+        let query = if is_words { searching.translate(&self.typed, "")? } else { Translated::typed(&self.typed) };
+        match parse(&query.logql) {
+            Ok(Expr::Log(log)) => Ok((log, query)),
             Ok(Expr::Metric(_)) => Err(Failure::Usage("patterns need a query that returns lines".to_owned())),
             Err(error) => Err(Failure::Usage(error.to_string())),
         }

@@ -34,7 +34,7 @@ use super::period::{Period, now};
 use super::samples;
 use super::shortening::Shortening;
 use super::tail::Follow;
-use super::words::{Searching, is_words, warn_of_arithmetic};
+use super::words::{Searching, Translated, is_words, warn_of_arithmetic};
 use super::{Exit, Failure};
 
 /// Searches the logs of all nodes.
@@ -133,13 +133,12 @@ impl Query {
         client.categorizes = is_words && !self.json;
         let (searching, typed) =
             (Searching { client: &client, tenant: tenant.as_deref(), range: &range }, self.logql.clone());
-        if is_words {
-            self.logql = searching.translate_aloud(&typed)?;
-        }
+        let query = if is_words { searching.translate_aloud(&typed)? } else { Translated::typed(&typed) };
+        self.logql.clone_from(&query.logql);
         warn_of_arithmetic(&self.logql);
         self.context.check(&self.logql)?;
         let (parameters, waiting) = (self.parameters(now()), Waiting::begin());
-        let Some((mut last, count, cut)) = self.print_all(&client, &parameters, &waiting)? else {
+        let Some((mut last, count, cut)) = self.print_all(&client, &query, &parameters, &waiting)? else {
             return Ok(Exit::Incomplete);
         };
         if self.context.is_wanted() && !self.print_context(&client, &mut last, cut.as_deref(), &waiting)? {
@@ -227,6 +226,7 @@ impl Query {
     fn print_all(
         &self,
         client: &Client,
+        query: &Translated,
         parameters: &[(&'static str, String)],
         waiting: &Waiting,
     ) -> Result<Option<(Reply, u64, Option<String>)>, Failure> {
@@ -249,6 +249,11 @@ impl Query {
                 }
                 reply => reply.map_err(|error| located(&self.logql, error))?,
             };
+            query.doubt(&mut reply.state.complete, &mut reply.warnings);
+            if self.strict.is_some() && query.has_gap {
+                waiting.suspend(|| warn_with_names(client, self.tenant.as_deref(), &reply.warnings));
+                return Ok(None);
+            }
             self.rank(&mut reply.data.found);
             edge.advance(&reply.data.found, self.direction);
             let is_last = reply.state.done && matches!(reply.data.found, Found::Streams(_));
@@ -256,7 +261,7 @@ impl Query {
             let cut = is_last.then(|| self.cut(count + reply.data.found.len(), has_more)).flatten();
             match &replies {
                 _ if self.context.is_wanted() => self.context.note(&reply.data.found),
-                Replies::Whole(answer) if self.json => text = with_warning(&answer.body, cut.as_deref()),
+                Replies::Whole(answer) if self.json => text = amended(&answer.body, query, &reply, cut.as_deref()),
                 Replies::Whole(_) | Replies::Parts(_) | Replies::Pages(_) => {
                     self.print(&mut text, &reply.data.found, self.limit().saturating_sub(count), Paint::stdout())?;
                 }
@@ -387,14 +392,15 @@ impl Query {
     }
 }
 
-/// Returns the response of a node as a line. A further warning joins its `warnings`.
-fn with_warning(body: &[u8], warning: Option<&str>) -> Vec<u8> {
-    let add = |warning: &str| {
+/// Returns the response of a node as a line. It also tells a gap of the translation, and the sentence about a `cut`.
+fn amended(body: &[u8], query: &Translated, reply: &Reply, cut: Option<&str>) -> Vec<u8> {
+    let amend = || {
         let mut json: serde_json::Map<_, _> = serde_json::from_slice(body).ok()?;
-        json.entry("warnings").or_insert(serde_json::json!([])).as_array_mut()?.push(warning.into());
+        json.insert("warnings".to_owned(), reply.warnings.iter().map(String::as_str).chain(cut).collect());
+        json.get_mut("complete").into_iter().for_each(|it| *it = reply.state.complete.into());
         serde_json::to_vec(&json).ok()
     };
-    [warning.and_then(add).as_deref().unwrap_or(body), b"\n"].concat()
+    [(query.has_gap || cut.is_some()).then(amend).flatten().as_deref().unwrap_or(body), b"\n"].concat()
 }
 
 /// Prints how much a slow query has read.

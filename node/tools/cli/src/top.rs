@@ -16,7 +16,7 @@ use super::period::Period;
 use super::query::error::located;
 use super::query::{ANSWER_TIMEOUT, Waiting, get_when_ready};
 use super::shortening::Shortening;
-use super::words::{Searching, is_words};
+use super::words::{Searching, Translated, is_words};
 use super::{Exit, Failure};
 
 /// Lists the most frequent values of a field.
@@ -111,17 +111,17 @@ impl Top {
     /// Returns the counts of the lines that have the field, and whether they are complete.
     fn count(&self, searching: &Searching<'_>) -> Result<(Counts, bool, Vec<String>), Failure> {
         let (search, within) = match self.is_words() {
-            _ if !self.words && is_question(&self.typed) => (self.typed.as_str(), String::new()),
+            _ if !self.words && is_question(&self.typed) => (self.typed.as_str(), Translated::typed("")),
             true => ("*", searching.translate(&self.typed, "")?),
-            false => ("*", self.typed.clone()),
+            false => ("*", Translated::typed(&self.typed)),
         };
         let group = if self.merge_ids { format!("route({})", name(&self.field)) } else { name(&self.field) };
         let groups = format!("{search} | stats count() as n by {group} as value | where value:*");
         let ask = |stages: &str| -> Result<Reply, Failure> {
             let question = format!("{groups} | {stages}");
-            let parameters = searching.parameters(&[("question", &question), ("query", &within)]);
+            let parameters = searching.parameters(&[("question", &question), ("query", &within.logql)]);
             let answer = get_when_ready(searching.client, QUESTION_PATH, &parameters, searching.tenant)?;
-            let answer = answer.accepted(searching.client).map_err(|error| located(&within, error))?;
+            let answer = answer.accepted(searching.client).map_err(|error| located(&within.logql, error))?;
             Ok(Reply { complete: answer.complete == Some(true), ..answer.json(searching.client)? })
         };
         let number = |row: &Vec<Value>, at: usize| row.get(at).and_then(Value::as_f64).unwrap_or(0.0) as u64;
@@ -140,6 +140,7 @@ impl Top {
                 (complete, warnings) = (totals.complete, totals.warnings);
             }
         }
+        within.doubt(&mut complete, &mut warnings);
         counts.values.truncate(self.limit as usize);
         Ok((counts, complete, [notes, warnings].concat()))
     }

@@ -21,6 +21,27 @@ pub(super) struct Searching<'a> {
     pub(super) range: &'a [(&'static str, String)],
 }
 
+/// The query of a command.
+pub(super) struct Translated {
+    pub(super) logql: String,
+    /// Whether records were missing while the node chose the readings of the words.
+    pub(super) has_gap: bool,
+}
+
+impl Translated {
+    /// Returns a query that needs no translation.
+    pub(super) fn typed(logql: &str) -> Self {
+        Self { logql: logql.to_owned(), has_gap: false }
+    }
+
+    /// Passes a gap on to an answer of the query. An answer that is incomplete anyway has its own warnings.
+    pub(super) fn doubt(&self, is_complete: &mut bool, warnings: &mut Vec<String>) {
+        if self.has_gap && std::mem::take(is_complete) {
+            warnings.push(format!("{GAP}; run the command again"));
+        }
+    }
+}
+
 /// Returns whether a typed query is words. LogQL with a mistake is not, so that it gets its error.
 pub(super) fn is_words(typed: &str) -> bool {
     let is_arithmetic = || parse(typed).is_ok() && is_calculation(typed);
@@ -47,28 +68,29 @@ pub(super) fn warn_unless_matching(client: &Client, tenant: Option<&str>, query:
 
 impl Searching<'_> {
     /// Returns the LogQL for words within the lines of a query. An empty query stands for all lines.
-    pub(super) fn translate(&self, words: &str, within: &str) -> Result<String, Failure> {
+    pub(super) fn translate(&self, words: &str, within: &str) -> Result<Translated, Failure> {
         self.ask(words, within, &[])
     }
 
     /// Like [`Searching::translate`], for a query that must also find the lines of other times, and extract `fields`.
     pub(super) fn lasting(&self, words: &str, within: &str, fields: &[&str]) -> Result<String, Failure> {
-        self.ask(words, within, &[("lasting", "true"), ("fields", &fields.join(","))])
+        Ok(self.ask(words, within, &[("lasting", "true"), ("fields", &fields.join(","))])?.logql)
     }
 
-    fn ask(&self, words: &str, within: &str, more: &[(&str, &str)]) -> Result<String, Failure> {
+    fn ask(&self, words: &str, within: &str, more: &[(&str, &str)]) -> Result<Translated, Failure> {
         let asked = [&[("words", words), ("query", within), ("force", "true")], more].concat();
         let parameters = self.parameters(&asked);
         let answer = get_when_ready(self.client, WORDS_PATH, &parameters, self.tenant)?;
         let answer = answer.accepted(self.client).map_err(|error| located(within, error))?;
         let Translation { query, notes, .. } = answer.json(self.client)?;
         notes.iter().for_each(|note| warn(&printable(note)));
-        Ok(query)
+        Ok(Translated { logql: query, has_gap: answer.complete == Some(false) })
     }
 
     /// Like [`Searching::translate`] for all lines, and shows the LogQL in a terminal.
-    pub(super) fn translate_aloud(&self, words: &str) -> Result<String, Failure> {
-        aloud(self.translate(words, "")?)
+    pub(super) fn translate_aloud(&self, words: &str) -> Result<Translated, Failure> {
+        let translated = self.translate(words, "")?;
+        Ok(Translated { logql: aloud(translated.logql)?, ..translated })
     }
 
     /// Returns why words find nothing, and on further lines the searches that find something.
@@ -95,6 +117,10 @@ pub(super) fn aloud(logql: String) -> Result<String, Failure> {
     }
     Ok(logql)
 }
+
+/// Why a translation makes an answer incomplete.
+pub(super) const GAP: &str =
+    "a node was missing while the words were translated, so the query may lack its spelling of a field";
 
 #[cfg(test)]
 mod tests {

@@ -127,7 +127,7 @@ const translations = new Map<string, { query: string; words: string; stages: str
 const TRANSLATIONS = { most: 300, milliseconds: 10 * 60e3 };
 
 /** Lets the node fill in the variables, and write the LogQL of the search. It does not depend on the lines that happen to be there. */
-async function translate(content: Content, { frame, signal }: Asking): Promise<{ query: string; search: Place }> {
+async function translate(content: Content, { frame, signal, note }: Asking): Promise<{ query: string; search: Place }> {
   const search = searchOf(content, frame);
   if (!search.words) return { query: search.query, search };
   const { by = [], of = "" } = (hasValues(content.kind) && partsOf(search.words)?.[1]) || {};
@@ -147,7 +147,9 @@ async function translate(content: Content, { frame, signal }: Asking): Promise<{
     // With these tests, the panel can tell that no line has a field.
     const query = fields.map(name => `| ${name}!=""`).reduce(withStage, read.query);
     if (translations.size >= TRANSLATIONS.most) translations.clear();
-    translations.set(key, (known = { query, words, stages, made: Date.now() }));
+    known = { query, words, stages, made: Date.now() };
+    if (read.gaps) note(read.gaps);
+    else translations.set(key, known);
   }
   return { query: known.query, search: { ...search, words: known.words, stages: known.stages } };
 }

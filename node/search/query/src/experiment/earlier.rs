@@ -5,7 +5,7 @@ use std::time::Duration;
 use logmesh_api::wording::human_count;
 use logmesh_experiment::{Design, Note};
 use logmesh_logql::FieldScan;
-use logmesh_protocol::query::Claim;
+use logmesh_protocol::query::{Claim, Completeness};
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::clock::rfc3339;
 use tokio::time::timeout;
@@ -27,7 +27,8 @@ impl QueryService {
         let length = self.limiter.readers(&scope.tenants).range_within(length);
         let range = TimeRange { start: range.start.saturating_sub(length), end: range.start };
         let (design, sources) = (Design::default(), vec![exposures(range)?]);
-        let experiment = Experiment { design, range, sources, logs: Vec::new(), has_groups: false };
+        let experiment =
+            Experiment { design, range, sources, logs: Vec::new(), has_groups: false, gaps: Completeness::default() };
         let found = timeout(TIME_MAX, self.experiment(scope, experiment)).await.ok().and_then(Result::ok);
         let (start, advice) = (rfc3339(range.start), "begin the range (--from) with the experiment");
         let found = found

@@ -5,9 +5,9 @@ use std::time::Duration;
 use logmesh_experiment::Verdict;
 use logmesh_experiment::quality::{Check, Question};
 use logmesh_logql::{LogExpr, parse_duration};
-use logmesh_protocol::query::Claim;
+use logmesh_protocol::query::{Claim, Completeness};
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_query::QueryError;
+use logmesh_query::{Predictions, QueryError};
 
 use super::counts::{Counted, Reader, Times, observed};
 use super::options::Options;
@@ -53,8 +53,15 @@ impl Quality {
     async fn judge(&self, Reader { queries, scope }: Reader<'_>, at: Timestamp) -> Result<Observation, QueryError> {
         let end = at.saturating_sub(self.question.wait);
         let range = TimeRange { start: end.saturating_sub(self.counted.window), end };
-        let (report, completeness) =
-            queries.quality(scope, &self.question, (&self.counted.log, range), at).await?.into_parts();
+        let (report, completeness) = queries
+            .quality(
+                scope,
+                &self.question,
+                Predictions { log: &self.counted.log, range, gaps: Completeness::default() },
+                at,
+            )
+            .await?
+            .into_parts();
         let failed = report.checks.iter().filter(|check| check.verdict == Verdict::Fail);
         let series = Vec::from_iter(failed.take(ALERTS_MAX).map(alert));
         if series.is_empty() {

@@ -8,6 +8,7 @@ use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::super::words::{GAP, Translated};
 use super::source::rfc3339;
 
 /// The description of an export, and the result of its last run. Users read it.
@@ -29,6 +30,9 @@ pub(super) struct Manifest {
     /// The query as it was typed.
     pub(super) query: String,
     pub(super) logql: String,
+    /// Whether a node was missing while the words were translated, and no complete translation has given the same since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) logql_has_gap: bool,
     /// The selector of the token.
     pub(super) selector: Option<String>,
     pub(super) format: Format,
@@ -66,7 +70,8 @@ pub(super) struct HourState {
 }
 
 impl Manifest {
-    pub(super) fn new(query: &str, logql: String, selector: Option<String>, format: Format) -> Self {
+    pub(super) fn new(query: &str, translated: Translated, selector: Option<String>, format: Format) -> Self {
+        let Translated { logql, has_gap: logql_has_gap } = translated;
         let (complete, from, to, tenants, warnings, incomplete_hours, misfits, columns) = Default::default();
         let (version, query, seed) = (VERSION, query.to_owned(), format!("{:x}", rand::random::<u64>()));
         Self {
@@ -80,6 +85,7 @@ impl Manifest {
             misfits,
             query,
             logql,
+            logql_has_gap,
             selector,
             format,
             columns,
@@ -112,6 +118,9 @@ impl Manifest {
         let count = hours.filter(in_range).count();
         (self.complete, self.warnings) = (is_complete && count == 0, warnings);
         self.warnings.extend((count > 0).then(|| format!("incomplete hours: {count}; {MANIFEST} lists them")));
+        if self.logql_has_gap && std::mem::take(&mut self.complete) {
+            self.warnings.push(format!("{GAP}; export to a new place"));
+        }
     }
 }
 

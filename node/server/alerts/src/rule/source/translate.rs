@@ -62,7 +62,8 @@ impl Translator<'_> {
         let log = self.queries.run_blocking(move || within(&owned, &mut RegexAllowance::default())).await?;
         let log = log.map_err(|flaw| QueryError::Invalid(flaw.message))?;
         let search = WordSearch::new(self.queries, self.scope, log, self.range).lasting().with_fields(fields(source));
-        Ok(search.translate(text).await?.query)
+        // A rule concerns later lines, so no translation can have seen them all.
+        Ok(search.translate(text).await?.0.query)
     }
 }
 
