@@ -188,6 +188,27 @@ fn spreads_lists_and_texts_have_their_usual_names() {
     );
 }
 
+#[test]
+fn words_in_measures_count_like_words_in_a_search() {
+    let _turn = Weight::Light.turn();
+    let line = |at: usize| format!("{} Job={} took={at}", ["Retry failed", "retry ok", "retried ok"][at % 3], at % 2);
+    check_csv(
+        &Vec::from_iter((0..1_200).map(line)),
+        &[
+            (
+                "* | stats count_if(retry), count_if(retr* -ok), count_if(failed OR retried), count()",
+                "800,400,800,1200",
+                "",
+            ),
+            ("ok | stats share(retry), count_if(failed), max(took) by Job", "0,0.5,0,1198 1,0.5,0,1199", ""),
+            ("* | stats count_if(-retry), count_distinct(Job)", "400,2", ""),
+            ("* | stats count_if(ok) as n by if(retry, \"a\", \"b\") as k", "a,400 b,400", ""),
+            // The likely reading finds nothing.
+            ("job:1 | stats count_if(failed)", "200", ""),
+        ],
+    );
+}
+
 /// Checks questions with their rows and a part of their notes, before and after the lines are sealed. The first line is the newest.
 fn check_csv(lines: &[impl AsRef<str>], cases: &[(&str, &str, &str)]) {
     let mesh = Mesh::start(1, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "2s"), ("LOGMESH_QUERY_CACHE_MAX", "0")]);

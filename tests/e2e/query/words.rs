@@ -2,6 +2,7 @@
 
 mod around;
 mod cases;
+mod gaps;
 mod habits;
 mod lasting;
 mod patterns;

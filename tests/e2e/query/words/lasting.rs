@@ -142,7 +142,7 @@ fn lasting(client: &Client, typed: &str) -> String {
 }
 
 /// Pushes a line that is some hours old. `entry` is a list of its text and, optionally, its metadata.
-fn send(client: &Client, labels: Value, hours: u64, mut entry: Value) {
+pub(super) fn send(client: &Client, labels: Value, hours: u64, mut entry: Value) {
     let time = now_nanos() - (hours * 3600 + 1) * 1_000_000_000;
     entry.as_array_mut().unwrap().insert(0, json!(time.to_string()));
     let body = json!({ "streams": [{ "stream": labels, "values": [entry] }] }).to_string();
