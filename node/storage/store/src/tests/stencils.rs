@@ -12,7 +12,7 @@ use super::window_index::index;
 use super::world::{BatchRows, World, at, hour, segment};
 use crate::Settings;
 use crate::columns::Decoder;
-use crate::counts::{Counts, CountsPlace, Part};
+use crate::counts::{Counts, Part};
 use crate::damage::{Target, flip, search};
 use crate::keys::{Family, extent_key};
 use crate::sections::Tag;
@@ -69,14 +69,12 @@ fn a_chart_of_a_word_reads_no_extent_whose_counts_the_index_has_merged() {
     let expected = questions.clone().map(|it| Question { word: Some(("timeout", false)), ..it }.counts(&world));
     assert_eq!(expected.each_ref().map(|counts| counts.values().sum::<u64>()), [3_600; 2]);
     index(&world);
-    let blocks = |id| world.store.db().view().extent(id).unwrap().header.blocks.len();
-    for id in &ids {
-        let counts = CountsPlace::of(&world.store.db().view().extent(id).unwrap().header, 0).unwrap();
-        flip(&world.store, Target::Filters(*id), counts.bytes.start).unwrap();
-        (0..blocks(id)).for_each(|block| flip(&world.store, Target::Block(*id, block), 20).unwrap());
+    let db = world.store.db();
+    for place in ids.iter().map(|id| db.view().extent(id).unwrap().place) {
+        db.rocks.delete_range_cf(db.family(place.family()), place.key(0), place.key(1_000)).unwrap();
     }
     assert_eq!(questions.each_ref().map(|question| question.counts(&world)), expected);
-    world.store.db().unindexed.lock().present.clear();
+    db.unindexed.lock().present.clear();
     assert!(questions[0].counts(&world).is_empty());
 }
 
