@@ -28,7 +28,6 @@ mod mesh;
 mod network;
 mod open;
 mod original;
-mod pace;
 mod perform;
 mod probe;
 mod recent;

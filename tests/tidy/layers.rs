@@ -157,7 +157,8 @@ const CRATES: &[Layered] = &[
 
 const ACCESS: Layers =
     &[("rights", "failures grant lost socket"), ("credentials", "token files oidc users private_secret")];
-const INTAKE: Layers = &[("basics", "rules"), ("forwarders", "forwarders forwarding"), ("entrances", "intake listen")];
+const INTAKE: Layers =
+    &[("basics", "pace rules"), ("forwarders", "forwarders forwarding"), ("entrances", "intake listen")];
 const ADMIN: Layers = &[
     ("state", "forecast views dashboards rules quotes archive services"),
     ("work", "changes objects tables transfer jobs"),
@@ -168,7 +169,7 @@ const STORE: Layers = &[
     (
         "encoding",
         "columns sort_rows block spans twins tally sections layout header escaped_rows batch notes row_order searchable old
-         rollups counts ledger cuts slices id_stripes opened extent object",
+         rollups numbers counts ledger cuts slices id_stripes opened extent object",
     ),
     (
         "caches",

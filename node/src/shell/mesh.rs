@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use logmesh_intake::pace::Pace;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::message::{self, Message};
 use logmesh_protocol::replica::{Event, Input, Output, Replica, StoreFailure, Ticket};
@@ -17,7 +18,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant as TokioInstant, sleep_until};
 
 use super::group_commit::GroupCommit;
-use super::pace::Pace;
 use super::perform::Performer;
 use super::replication::Replication;
 

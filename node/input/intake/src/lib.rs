@@ -4,6 +4,7 @@ pub mod forwarders;
 pub mod forwarding;
 mod intake;
 pub mod listen;
+pub mod pace;
 pub mod rules;
 
 pub use intake::{

@@ -31,13 +31,6 @@ impl Db {
         })
     }
 
-    /// Lets the background work convert a stored extent, if it lacks its counts.
-    pub(crate) fn note_outdated(&self, header: &Header) {
-        if is_outdated(header, self.block_bytes()) {
-            self.unconverted.lock().note(header.id.segment);
-        }
-    }
-
     /// Converts some stored extents of the newest segment that has any. Returns them, or `None` if no segment is due.
     pub(crate) fn convert(&self) -> Result<Option<Vec<ExtentId>>, WriteError> {
         let began = Instant::now();

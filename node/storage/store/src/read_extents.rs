@@ -8,9 +8,11 @@ use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
 
-use crate::db::View;
+use crate::counts::is_outdated;
+use crate::db::{Db, View};
 use crate::error::ReadError;
 use crate::extent::{Filed, Sealed, begin, decoder, travel_bytes};
+use crate::header::Header;
 use crate::keys::{Family, LedgerKey, extent_key, segment_bounds};
 use crate::opened::Opened;
 use crate::pieces::StoredPart;
@@ -18,6 +20,15 @@ use crate::row_order::RowOrder;
 
 /// An extent, and its header as stored in the database.
 pub(crate) type HeaderValue = (ExtentId, Box<[u8]>);
+
+impl Db {
+    /// Lets the background work convert a stored extent, if it has an old layout or lacks its counts.
+    pub(crate) fn note_outdated(&self, header: &Header) {
+        if is_outdated(header, self.block_bytes()) {
+            self.unconverted.lock().note(header.id.segment);
+        }
+    }
+}
 
 impl View<'_> {
     /// Returns the extents of `segment` in order, with their headers as stored in the database.
@@ -48,7 +59,7 @@ impl View<'_> {
         Filed::decode(*id, &value, &mut decoder()?).map_err(|_| ReadError::Damaged)
     }
 
-    /// Returns the part of an extent with this index (see [`parts`](crate::header::Header::parts)), or `None` if it is missing or damaged.
+    /// Returns the part of an extent with this index (see [`parts`](Header::parts)), or `None` if it is missing or damaged.
     pub(crate) fn part(&self, filed: &Filed, part: usize) -> Result<Option<Vec<u8>>, ReadError> {
         let bytes = self.unverified_part(filed, part)?;
         Ok(bytes.filter(|bytes| filed.header.part(part).verify(bytes).is_ok()))

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 /// The latest groups, and the pushes for the next one.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub struct Pace {
     /// The setting `replication.group_wait`. A push after a longer pause does not wait.
     wait_max: Duration,
     /// When the latest group began.
@@ -46,12 +46,12 @@ struct Sender {
 
 impl Pace {
     /// Returns a pace at which the first push does not wait.
-    pub(super) fn new(now: Instant, wait_max: Duration) -> Self {
+    pub fn new(now: Instant, wait_max: Duration) -> Self {
         Self { wait_max, began: now, probed: now, credit: 0, next: Group::default(), senders: HashMap::new() }
     }
 
     /// Notes a push. `sender` is a hash of its tenant and its first stream.
-    pub(super) fn on_push(&mut self, now: Instant, sender: u64, bytes: usize) {
+    pub fn on_push(&mut self, now: Instant, sender: u64, bytes: usize) {
         let previous = self.senders.get(&sender).filter(|it| it.began.is_some_and(|began| now - began < SOON));
         let streak = previous.map_or(0, |it| it.streak.saturating_add(1));
         self.senders.insert(sender, Sender { streak, began: None });
@@ -63,7 +63,7 @@ impl Pace {
     }
 
     /// Returns until when the waiting pushes wait for more, or `None` if their group begins now.
-    pub(super) fn waits_until(&self, now: Instant) -> Option<Instant> {
+    pub fn waits_until(&self, now: Instant) -> Option<Instant> {
         let (end, Group { pushes, bytes, is_urgent, .. }) = (self.began + self.wait_max, &self.next);
         let end = self.next.stalls_at().map_or(end, |stall| stall.min(end));
         let may_wait = *pushes > 0 && *bytes < FULL_BYTES && !is_urgent;
@@ -71,7 +71,7 @@ impl Pace {
     }
 
     /// Notes that a group begins.
-    pub(super) fn on_group(&mut self, now: Instant) {
+    pub fn on_group(&mut self, now: Instant) {
         let Group { has_gained, is_urgent, .. } = std::mem::take(&mut self.next);
         self.credit = if has_gained { CREDIT_MAX } else { self.credit.saturating_sub(u8::from(!is_urgent)) };
         if self.is_probing() {
