@@ -71,7 +71,8 @@ fn a_chart_of_a_word_reads_no_extent_whose_counts_the_index_has_merged() {
     index(&world);
     let db = world.store.db();
     for place in ids.iter().map(|id| db.view().extent(id).unwrap().place) {
-        db.rocks.delete_range_cf(db.family(place.family()), place.key(0), place.key(1_000)).unwrap();
+        let (start, end) = place.bounds();
+        db.rocks.delete_range_cf(db.family(place.family()), start, end).unwrap();
     }
     assert_eq!(questions.each_ref().map(|question| question.counts(&world)), expected);
     db.unindexed.lock().present.clear();
