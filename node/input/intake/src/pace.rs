@@ -87,7 +87,7 @@ impl Pace {
 }
 
 impl Group {
-    /// Returns when the pause after the last push is too long to be chance. Returns `None` while there are too few pushes to tell.
+    /// Returns the time at which the group stops waiting if no further push arrives. Returns `None` if it has too few pushes.
     fn stalls_at(&self) -> Option<Instant> {
         let (first, last) = self.arrivals.filter(|_| self.pushes >= STALL_PUSHES_MIN)?;
         Some(last + (last - first) * STALL_GAPS / self.pushes as u32)

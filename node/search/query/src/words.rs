@@ -59,14 +59,14 @@ pub struct WordSearch<'a> {
     gaps: Arc<Mutex<Completeness>>,
 }
 
-/// What the lines show of a term.
+/// The result of the trial search for a term.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sighting {
-    /// One passes it.
+    /// A line passes the term.
     Term,
-    /// None does, but one may pass another reading.
+    /// No line passes it, but one may pass another reading.
     Possible,
-    /// None has its value anywhere.
+    /// No line contains its value.
     Nothing,
 }
 
@@ -99,8 +99,8 @@ impl<'a> WordSearch<'a> {
         Self { is_lasting: true, sees_hidden: false, ..self }
     }
 
-    /// Returns the search for a question, which may be kept. If it `is_hopeful`, it does not try whether lines pass the terms
-    /// that all must pass, because any line of the answer shows that.
+    /// Returns the search for a question, which may be kept. With `is_hopeful`, it skips the trial searches for
+    /// required terms. An answer with lines shows that they occur.
     pub(super) fn asking(self, is_lasting: bool, is_hopeful: bool) -> Self {
         Self { is_lasting, is_hopeful, ..self }
     }
@@ -318,8 +318,8 @@ impl<'a> WordSearch<'a> {
         matches!(test, Test::Field(key, _) if self.labels.as_ref().is_some_and(|it| it.contains(&label_of(key))))
     }
 
-    /// Returns whether one line passes all these terms. In few streams, this one search costs less
-    /// than one for each term in all.
+    /// Returns whether one line passes all these terms. In few streams, this one search costs less than one for each term
+    /// in all.
     async fn finds_together(&mut self, terms: &[&mut Term]) -> Result<bool, QueryError> {
         let each = terms.iter().flat_map(|term| Words::of(term.tests.clone()).clauses).collect();
         Ok(terms.len() > 1 && self.finds_likely(&Words::with(each)).await?)

@@ -135,7 +135,7 @@ impl Branch {
     }
 }
 
-/// Returns the indexes of the measures that count the rows which pass some line filters, each with these, and the other measures.
+/// Divides the measures into those that line filters can count, and the rest. Each of the first has its index and its filters.
 fn split_filtered(program: &Program, measures: &[Measure]) -> (Vec<(usize, Vec<LineFilter>)>, Vec<Measure>) {
     let (mut filtered, mut others) = (Vec::new(), Vec::new());
     for (at, measure) in measures.iter().enumerate() {

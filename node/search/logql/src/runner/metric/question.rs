@@ -261,8 +261,8 @@ impl LeafRunner {
         Ok(Some(first as u32))
     }
 
-    /// Returns the group of each run, unless steps can multiply or drop its row, or a measure needs them. Among many groups, one search for all is faster, because the
-    /// processor waits for their memory at once.
+    /// Returns the group of each run, unless the steps can multiply or drop rows, or a measure needs their results. Among many
+    /// groups, one search for all is faster, because the processor waits for their memory at once.
     fn place_runs(&mut self, asked: &mut Asked, rows: &Rows) -> Result<Vec<u32>, EvalError> {
         let (mut keys, mut places) = (KeyList::default(), Vec::new());
         let branch = asked.branch.clone();

@@ -23,7 +23,7 @@ pub(super) fn add(
     let mut merged = Vec::from_iter(merged.iter().enumerate());
     merged.retain(|(_, it)| it.extents.iter().all(|at| *at < needed.len()));
     merged.retain(|(_, it)| counted.accepts_merged(it, it.extents.iter().map(|at| cover.extents[*at].times())));
-    // The slots of the others are outside, too, so they add nothing.
+    // An extent outside the range has only slots outside it, so it adds nothing to the sums.
     let is_inside = |at: &usize| cover.extents[*at].times().overlaps(&planner.request.range);
     for alike in merged.chunk_by(|(_, one), (_, other)| one.slot_nanos == other.slot_nanos) {
         let mut wanted = Vec::from_iter(
