@@ -342,7 +342,8 @@ impl<'a> WordSearch<'a> {
             found.extend(self.has_line(query).await?.then(|| other.clone()));
         }
         let is_set = |test: &Test| matches!(test, Test::Label(..)) || is_level(test);
-        let mut is_known = term.tests.iter().any(is_set) || self.finds_likely(&Words::of(term.presence())).await?;
+        let is_always_set = term.tests.iter().any(is_set);
+        let mut is_known = is_always_set || self.finds_likely(&Words::of(term.presence())).await?;
         // With its value, the search for a known field can skip blocks.
         let tests = if is_known { term.tests.clone() } else { term.presence() };
         if let Some(test @ Test::Field(key, _)) = tests.iter().find(|test| test.value().is_some())
@@ -358,11 +359,12 @@ impl<'a> WordSearch<'a> {
         }
         // Nothing tells yet which reading is meant.
         let is_unknown = !is_known && found.is_empty();
-        let is_open = is_unknown && matches!(value, Some(Value::Like(_)));
+        let is_open = (is_unknown && matches!(value, Some(Value::Like(_)))) || self.outlasts_gap();
+        let may_be_hidden = !is_always_set && self.outlasts_gap();
         self.has_unknown_name |= is_unknown;
-        if is_unknown && self.is_lasting {
-            let cases = Vec::from_iter(term.tests.iter().flat_map(Test::other_cases));
-            term.tests.extend(cases);
+        self.reads_messages |= may_be_hidden;
+        if (is_unknown && self.is_lasting) || may_be_hidden {
+            term.tests.extend(missing_cases(term));
         }
         term.tests.extend(if is_open { term.others.clone() } else { found });
         Ok(())
@@ -443,6 +445,9 @@ impl<'a> WordSearch<'a> {
         if self.has_line(in_metadata).await? || (selected.clauses.len() > 1 && !self.finds(&selected).await?) {
             self.add_cases(term).await?;
         }
+        if self.outlasts_gap() {
+            term.tests.extend(missing_cases(term));
+        }
         Ok(())
     }
 
@@ -488,6 +493,11 @@ impl<'a> WordSearch<'a> {
     /// Whether the queries so far have seen all streams that the translation will meet.
     fn sees_all_streams(&self) -> bool {
         !self.is_lasting && self.completeness.complete
+    }
+
+    /// Whether the query will meet records that its trial searches have missed. It then needs the readings that they could add.
+    fn outlasts_gap(&self) -> bool {
+        self.is_lasting && !self.completeness.complete
     }
 
     fn note(&mut self, completeness: Completeness) {

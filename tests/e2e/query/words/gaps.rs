@@ -33,6 +33,32 @@ fn no_command_calls_an_answer_complete_whose_translation_had_a_gap() {
     whole.client(0).run(&export);
 }
 
+#[test]
+fn a_rule_that_is_saved_while_a_node_is_missing_finds_the_spellings_that_only_this_node_has() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start(2, &[]);
+    let client = mesh.client(0);
+    send(&client, json!({ "app": "a" }), 0, json!(["user=bob"]));
+    let saved = |name: &str, words: &str| {
+        client.run(&["alerts", "add", name, words, "--above", "0"]);
+        let rules = client.json(&format!("/prometheus/api/v1/rules?rule_name={name}"));
+        rules["data"]["groups"][0]["rules"][0]["query"].as_str().unwrap().to_owned()
+    };
+    let whole = saved("Whole", "user:ann");
+    mesh.nodes[1].kill9();
+    mesh.wait_member(0, &mesh.nodes[1].plan.name, "away");
+    let rules = [whole, saved("Unseen", "user:ann"), saved("Seen", "user:bob")];
+    let unseen = [json!(["user=ann"]), json!(["USER=ann"]), json!([r#"{"msg":"user=ann"}"#]), json!(["by user:ann"])];
+    for entry in unseen.into_iter().chain([json!(["paid", { "User": "bob" }])]) {
+        send(&client, json!({ "app": "b" }), 0, entry);
+    }
+    let value = |query: String| {
+        client.get_with("/loki/api/v1/query", &[("query", &query)]).unwrap().json()["data"]["result"][0]["value"][1]
+            .take()
+    };
+    assert_eq!(rules.map(value), ["1", "4", "2"]);
+}
+
 /// Sends the translations to one node, and all other requests to another.
 fn relay(translating: SocketAddr, answering: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

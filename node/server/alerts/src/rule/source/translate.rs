@@ -62,7 +62,7 @@ impl Translator<'_> {
         let log = self.queries.run_blocking(move || within(&owned, &mut RegexAllowance::default())).await?;
         let log = log.map_err(|flaw| QueryError::Invalid(flaw.message))?;
         let search = WordSearch::new(self.queries, self.scope, log, self.range).lasting().with_fields(fields(source));
-        // A rule concerns later lines, so no translation can have seen them all.
+        // After a gap, a lasting translation has the readings that the missing lines could need.
         Ok(search.translate(text).await?.0.query)
     }
 }
