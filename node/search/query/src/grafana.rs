@@ -49,7 +49,7 @@ impl QueryService {
             *log = equal.or(forms.first()).ok_or_else(|| QueryError::invalid(NO_FORM))?.clone();
         }
         let notes = Vec::from_iter((!is_equal).then(|| DIFFERS.to_owned()));
-        Ok(Translation { query: pretty(&expr), is_logql: true, notes, ..Translation::default() })
+        Ok(Translation { notes, ..Translation::of_logql(&pretty(&expr)) })
     }
 
     async fn newest(

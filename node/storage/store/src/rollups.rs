@@ -33,10 +33,14 @@ pub(crate) fn kept_names<'a>(
 
 /// Returns the canonical labels of a stream's rollup.
 pub(crate) fn rollup_of(labels: &[u8], kept: &BTreeSet<&str>) -> Vec<u8> {
-    let (pairs, mut rest) =
-        (kept.iter().filter_map(|name| Some([name.as_bytes(), label_of(labels, name)?])), Vec::new());
-    pairs.flatten().for_each(|text| put_bytes(&mut rest, text));
-    rest
+    joined(kept.iter().filter_map(|name| Some((name.as_bytes(), label_of(labels, name)?))))
+}
+
+/// Inverts [`logmesh_base::varint::pairs`].
+pub(crate) fn joined<'a>(pairs: impl IntoIterator<Item = (&'a [u8], &'a [u8])>) -> Vec<u8> {
+    let mut out = Vec::new();
+    pairs.into_iter().flat_map(<[_; 2]>::from).for_each(|text| put_bytes(&mut out, text));
+    out
 }
 
 /// Minimum streams for each rollup, on average.

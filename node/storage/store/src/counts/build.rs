@@ -1,6 +1,6 @@
 //! Counts the blocks of one tenant while an extent is sealed.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
 use foldhash::fast::RandomState;
 use logmesh_base::record::DETECTED_LEVEL;
@@ -11,6 +11,7 @@ use logmesh_blocks::{CellCount, Rows, encode_counts};
 use super::{Cells, CountedBlock, Counts, CountsPlace, Head, SLOT_NANOS};
 use crate::columns::{ColumnError, Encoder};
 use crate::header::BlockEntry;
+use crate::numbers::Numbers;
 use crate::rollups::{NAMES_MAX, STREAMS_PER_ROLLUP, kept_names, rollup_of};
 use crate::searchable::{self, EncodedBlock};
 use crate::sort_rows::TenantRows;
@@ -24,7 +25,7 @@ pub(crate) struct CountsBuilder {
     /// The number of each stream's rollup.
     rollup_of: Vec<u32>,
     /// The number of each stencil.
-    numbers: HashMap<Box<[u8]>, u32, RandomState>,
+    numbers: Numbers,
     /// The size that further stencils may have.
     spare_bytes: usize,
     stencils: Vec<u8>,
@@ -50,14 +51,9 @@ impl CountsBuilder {
         let affordable = (rows.streams.len() / STREAMS_PER_ROLLUP).max(rows.rows.len() / ROWS_PER_ROLLUP);
         let values = names.iter().map(|(name, values)| (*name, values.len()));
         let kept = kept_names(&rows.streams, values, affordable.max(ROLLUPS_FREE));
-        let (mut head, mut numbers) =
-            (Head { first_block, ..Head::default() }, HashMap::<_, _, RandomState>::default());
-        let rollup_of = Vec::from_iter(rows.streams.iter().map(|labels| {
-            *numbers.entry(rollup_of(labels, &kept)).or_insert_with_key(|labels| {
-                head.rollups.push(labels.clone());
-                head.rollups.len() as u32 - 1
-            })
-        }));
+        let mut rollups = Numbers::default();
+        let rollup_of = Vec::from_iter(rows.streams.iter().map(|labels| rollups.of(&rollup_of(labels, &kept))));
+        let head = Head { first_block, rollups: rollups.into_texts(), blocks: Vec::new() };
         let omitted = names.into_keys().filter(|name| !kept.contains(name)).map(str::to_owned).collect();
         let text_bytes: usize = rows.rows.iter().map(|row| row.line.len() + row.metadata.len()).sum();
         let spare_bytes = (text_bytes / TEXT_PER_STENCIL_BYTE).max(STENCIL_BYTES_FREE);
@@ -128,7 +124,7 @@ impl CountsBuilder {
     /// Returns the number of each entry's stencil, and the lost letters. Returns `None`, and keeps no stencil, if the new ones
     /// would be searched little faster than the block.
     fn stencils_of(&mut self, rows: &Rows<'_>, entries: &[Entry]) -> Option<(Vec<u32>, Letters)> {
-        let (known, start, mut lost) = (self.numbers.len() as u32, self.stencils.len(), Letters::default());
+        let (known, start, mut lost) = (self.numbers.next(), self.stencils.len(), Letters::default());
         let metadata = Vec::from_iter(rows.metadata.iter().map(|metadata| metadata_stencil(metadata, &mut lost)));
         let text_bytes = rows.text.len() + rows.metadata.iter().map(|metadata| metadata.len()).sum::<usize>();
         let end = start + self.spare_bytes.min(text_bytes / TEXT_PER_STENCIL_BYTE + STENCIL_BYTES_FREE);
@@ -140,14 +136,14 @@ impl CountsBuilder {
             stencil.clear();
             put_bytes(&mut stencil, &line);
             stencil.extend(rows.metadata_at.get(*row).map_or(&[][..], |at| &metadata[*at as usize]));
-            let next = self.numbers.len() as u32;
-            numbers.push(self.numbers.get(&stencil[..]).copied().unwrap_or_else(|| {
+            let (next, number) = (self.numbers.next(), self.numbers.of(&stencil));
+            if number == next {
                 put_bytes(&mut self.stencils, &stencil);
-                *self.numbers.entry(stencil[..].into()).or_insert(next)
-            }));
+            }
+            numbers.push(number);
             if self.stencils.len() > end {
                 self.stencils.truncate(start);
-                self.numbers.retain(|_, number| *number < known);
+                self.numbers.truncate(known);
                 return None;
             }
         }

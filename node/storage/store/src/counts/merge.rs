@@ -10,6 +10,7 @@ use logmesh_blocks::{CellCount, CountedValue, decode_counts, encode_counts, join
 use super::{Cells, CountedBlock, Counts, Head, Part};
 use crate::columns::{Decoder, Encoder, take_u32};
 use crate::numbers::Numbers;
+use crate::rollups::joined;
 use crate::tally::slot_within;
 
 /// The sums of the words, or of the values, of some extents.
@@ -191,13 +192,6 @@ fn value_column(shapes: &[Vec<u8>], keys: &[Vec<u8>], lists: &[(u32, Vec<u8>)]) 
         Some(CountedValue { shape, column, value, counts })
     });
     Some(join_values(&values.collect::<Option<Vec<_>>>()?))
-}
-
-/// Inverts [`pairs`].
-fn joined<'a>(pairs: impl IntoIterator<Item = (&'a [u8], &'a [u8])>) -> Vec<u8> {
-    let mut out = Vec::new();
-    pairs.into_iter().flat_map(<[_; 2]>::from).for_each(|text| put_bytes(&mut out, text));
-    out
 }
 
 /// The factor by which merged counts must be smaller than their sources.

@@ -23,7 +23,7 @@ pub(super) struct Merging<'a> {
     period: Period,
     cover: &'a Cover,
     decoder: Decoder,
-    /// The size that further pages may have.
+    /// The size that further pages may have. The first page that exceeds it ends the merging.
     spare_bytes: usize,
 }
 
@@ -60,6 +60,7 @@ impl<'a> Merging<'a> {
         (part, slot_nanos): (Part, i64),
         pages: &mut Pages,
     ) -> Option<(Merged, Vec<u8>)> {
+        (self.spare_bytes > 0).then_some(())?;
         let omitted = BTreeSet::from_iter(group.iter().flat_map(|(_, counts)| &counts.place.omitted));
         let omitted = Vec::from_iter(omitted.into_iter().cloned());
         let (mut merger, mut extents, mut blocks) = (Merger::new(part, slot_nanos, &omitted), Vec::new(), 0);
@@ -75,8 +76,9 @@ impl<'a> Merging<'a> {
             cores::take_turns();
         }
         let stored = merger.finish(&mut pages.encoder)?;
-        self.spare_bytes = self.spare_bytes.checked_sub(stored.len())?;
-        Some((Merged { part, slot_nanos, extents, blocks, omitted }, stored))
+        let fits = stored.len() <= self.spare_bytes;
+        self.spare_bytes = self.spare_bytes.saturating_sub(stored.len());
+        fits.then_some((Merged { part, slot_nanos, extents, blocks, omitted }, stored))
     }
 }
 

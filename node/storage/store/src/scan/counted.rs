@@ -11,7 +11,7 @@ use logmesh_base::rows::{Counting, Excerpts, LineText, Rows, StreamRows};
 use logmesh_base::stencil::Letters;
 use logmesh_base::time::Timestamp;
 use logmesh_base::varint::take_bytes;
-use logmesh_blocks::{CellCount, CountReader, Storage};
+use logmesh_blocks::{CellCount, CountReader, Storage, decode_counts};
 use parking_lot::Mutex;
 
 use crate::catalog::Times;
@@ -335,13 +335,16 @@ impl Totals<'_> {
             return None;
         }
         let mut counts = vec![0_u32; grid.rollups.len() * grid.levels.len() * grid.slots.len()];
+        let mut cells = Vec::new();
         while !input.is_empty() {
-            let (number, mut cells, mut cell) = (take_u32(&mut input).ok()?, take_bytes(&mut input).ok()?, 0);
-            let passes = !has_tests || self.passes(stencils.get_mut(number as usize)?)?;
-            while passes && !cells.is_empty() {
-                cell += take_u32(&mut cells).ok()? as usize;
-                let count = counts.get_mut(cell)?;
-                *count = count.checked_add(take_u32(&mut cells).ok()?)?;
+            let (number, stored) = (take_u32(&mut input).ok()?, take_bytes(&mut input).ok()?);
+            if has_tests && !self.passes(stencils.get_mut(number as usize)?)? {
+                continue;
+            }
+            decode_counts(stored, &mut cells).ok()?;
+            for CellCount { cell, count } in &cells {
+                let sum = counts.get_mut(*cell)?;
+                *sum = sum.checked_add(*count)?;
             }
         }
         let mut counts = counts.into_iter().enumerate().filter(|(_, count)| *count > 0);
