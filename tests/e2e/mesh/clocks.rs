@@ -1,8 +1,6 @@
 //! Nodes with wrong clocks delete nothing. If a record may have been rejected only because of the clock, the client is
 //! told to send it again. `libfaketime` sets the clocks.
 
-use std::path::PathBuf;
-
 use crate::harness::{
     Client, Mesh, Node, Protocol, Record, SHORT_TIMEOUT, Weight, eventually, find_all, now_nanos, records,
 };
@@ -66,10 +64,9 @@ fn queries_are_audited_while_the_clock_is_in_doubt() {
 
 pub(crate) fn restart_with_clock(node: &mut Node, offset: &str) {
     node.terminate();
-    let library = faketime().to_str().unwrap().to_owned();
-    let settings = [("LD_PRELOAD", library.as_str()), ("FAKETIME", offset), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")];
+    let settings = faketime(offset);
     node.plan.settings.retain(|(name, _)| settings.iter().all(|(other, _)| name != other));
-    node.plan.settings.extend(settings.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    node.plan.settings.extend(settings);
     node.restart();
 }
 
@@ -80,11 +77,19 @@ fn wait_for_doubt(client: &Client) {
     });
 }
 
-/// Returns the library that changes the clock of a process.
-pub(crate) fn faketime() -> PathBuf {
+/// Returns the variables that change the clock of a process by an offset.
+pub(crate) fn faketime(offset: &str) -> [(String, String); 4] {
     let folders = std::fs::read_dir("/usr/lib").unwrap().map(|entry| entry.unwrap().path());
     let mut libraries = folders.map(|folder| folder.join("faketime/libfaketimeMT.so.1"));
-    libraries.find(|library| library.exists()).expect("faketime is installed: run deploy/setup.sh tests")
+    let library = libraries.find(|library| library.exists()).expect("faketime is installed: run deploy/setup.sh tests");
+    let variables = [
+        ("LD_PRELOAD", library.to_str().unwrap()),
+        ("FAKETIME", offset),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+        // Otherwise, timed waits return at once, and the threads of the allocator keep all cores busy.
+        ("FAKETIME_FORCE_MONOTONIC_FIX", "0"),
+    ];
+    variables.map(|(name, value)| (name.to_owned(), value.to_owned()))
 }
 
 fn lines(records: &[Record]) -> impl Iterator<Item = &str> {

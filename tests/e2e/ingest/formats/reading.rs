@@ -109,15 +109,8 @@ impl Site<'_> {
     /// Returns the variables that set the clock of a process, and give it a zone that no sample has.
     fn environment(&self) -> Vec<(String, String)> {
         let offset = format!("{:+}", self.now.duration_since(Timestamp::now()).as_secs() + 2);
-        let library = faketime().to_string_lossy().into_owned();
-        let variables = [
-            ("LD_PRELOAD", library.as_str()),
-            ("FAKETIME", &offset),
-            ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-            ("NO_FAKE_STAT", "1"),
-            ("TZ", "Asia/Kathmandu"),
-        ];
-        variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+        let others = [("NO_FAKE_STAT", "1"), ("TZ", "Asia/Kathmandu")];
+        faketime(&offset).into_iter().chain(others.map(|(name, value)| (name.to_owned(), value.to_owned()))).collect()
     }
 
     fn file(&self, at: usize) -> PathBuf {
