@@ -13,6 +13,7 @@ TESTED := $(or $(BINARY),$(LOGMESH_TEST_BINARY),$(LOGMESH))
 BUILD_TESTED := $(if $(BINARY)$(LOGMESH_TEST_BINARY),,build)
 # The messages of Cargo that name the test binaries.
 BUILT_TESTS := $(TARGET)/tmp/tests.json
+BUILT_E2E := $(TARGET)/tmp/e2e.json
 
 .DEFAULT_GOAL := help
 
@@ -27,10 +28,10 @@ build: setup ## build target/debug/logmesh
 	cargo build --workspace --bin logmesh --test tidy
 
 test: build-tests ## run the unit tests and the main end-to-end tests, in minutes and without root
-	@bash tests/make/run.sh first $(BUILT_TESTS) "$(TESTED)"
+	@bash tests/make/run.sh first both $(BUILT_TESTS) "$(TESTED)"
 
 test-all: setup-tests build-tests ## run all tests, with browsers, real senders and namespaces (installs packages; needs root)
-	@bash tests/make/run.sh all $(BUILT_TESTS) "$(TESTED)"
+	@bash tests/make/run.sh all both $(BUILT_TESTS) "$(TESTED)"
 
 e2e: setup ## build the node, and run the end-to-end tests whose names contain TEST (ARGS=--nocapture)
 	$(E2E_DEBUG) -- $(or $(TEST),$(error name a test or a module, as in TEST=reads::)) $(ARGS)
@@ -113,8 +114,15 @@ build-tests: setup ## compile the programs and all tests
 	@mkdir -p $(TARGET)/tmp
 	cargo build --workspace --bins --tests --examples --message-format json-render-diagnostics >$(BUILT_TESTS)
 
-test-rest: setup-tests build-tests ## run only what test-all adds to test
-	@bash tests/make/run.sh second $(BUILT_TESTS) "$(TESTED)"
+build-e2e: setup ## compile the programs, and only the end-to-end tests
+	@mkdir -p $(TARGET)/tmp
+	cargo build --workspace --bins --test e2e --examples --message-format json-render-diagnostics >$(BUILT_E2E)
+
+test-nodes: setup-tests build-e2e ## run only the tests of whole nodes that test-all adds to test
+	@bash tests/make/run.sh second nodes $(BUILT_E2E) "$(TESTED)"
+
+test-crates: setup-tests build-tests ## run only the other tests that it adds
+	@bash tests/make/run.sh second crates $(BUILT_TESTS) "$(TESTED)"
 
 test-models: $(BUILD_TESTED) ## run only the short forms of soak-training and soak-ranking
 	python=$$(bash deploy/examples/python-environment.sh ranking) && \

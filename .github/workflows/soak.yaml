@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [soak-upgrade, soak-random, lint]
+        target: [soak-upgrade, soak-random, soak-planted, lint]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     # ci.yaml explains the options.

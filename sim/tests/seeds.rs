@@ -4,6 +4,7 @@ use logmesh_sim::spec::Fault;
 use logmesh_sim::{swarm, trial};
 
 #[test]
+#[ignore = "takes minutes: make soak-random"]
 fn two_hundred_random_simulations_keep_all_promises() {
     let (mut claims, mut reads, mut expiries) = ((0, 0), (0, 0), 0);
     for seed in 0..200 {

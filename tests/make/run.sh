@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
 # Runs a tier of the tests; tiers.txt assigns them. Those that no clock can fail get a low priority, and use the time in
 # which the others wait. The first tier may use only the programs of a minimal system.
-# Usage: run.sh first|second|all MESSAGES LOGMESH, where MESSAGES is the JSON of `make build-tests`.
+# Usage: run.sh first|second|all crates|nodes|both MESSAGES LOGMESH, where MESSAGES is the JSON of `make build-tests`.
+# For the tests of whole nodes, that of `make build-e2e` is enough.
 #
 # Cargo would run one test binary after the other, and wait for its lock while another build has it.
 set -euo pipefail
 cd -P "$(dirname "$0")/../.."
 source tests/make/steps.sh
 
-tier=$1 messages=$2 logmesh=$3
+tier=$1 part=$2 messages=$3 logmesh=$4
 export LOGMESH_TEST_BUILT=1 LOGMESH_TEST_TIER=$tier
 
 # Prints the group, the name, the package's directory and the path of each test binary.
@@ -35,6 +36,7 @@ list_rules() {
 check_rules() {
     local name filter binary
     while read -r _ name filter; do
+        [[ $part != nodes || $name == e2e ]] || continue
         binary=$(sed -n "s/^[^ ]* $name [^ ]* //p" <<<"$binaries")
         [[ -x $binary && $("$binary" --list "$filter") == *": test"* ]] ||
             { echo "tests/make/tiers.txt: $name $filter must select tests of exactly one binary." >&2 && return 1; }
@@ -80,29 +82,35 @@ report_skipped() {
     sed -n 's/.*SKIPPED: /  /p' "$logs/output"
 }
 
+test_crates() {
+    if [[ $tier == first ]]; then
+        # This priority is above those of .ci/run, so that its long steps do not delay the end of this tier.
+        start 5 "Protocol and simulator" run_group timeless
+    else
+        start 19 "Protocol and simulator" run_group timeless
+        # Even without examples, rustdoc would read each crate.
+        if grep -rqE --include '*.rs' '^ *//[/!] ```' protocol node sim; then
+            start 19 "Examples in documentation" cargo test --workspace --doc
+        fi
+        start 19 "Scripts of the benchmark" python3 -B -m unittest discover --start-directory node/benches/peers
+    fi
+    step "Unit tests" run_group unit
+}
+
+test_nodes() {
+    if [[ $tier != first ]]; then
+        step "Models" make test-models BINARY="$logmesh"
+        step "The operator" run_operator --seed 1 --seed 2
+        step "The operator with forwarders" run_operator --replay "start auth=tokens; push; forward hosts=20; finish"
+    fi
+    # Sets the threads as .cargo/config.toml does.
+    RUST_TEST_THREADS=${RUST_TEST_THREADS:-1000} step "End-to-end tests" run_group e2e
+}
+
 binaries=$(list_binaries | sort) rules=$(list_rules)
 check_rules
-if [[ $tier == first ]]; then
-    # This priority is above those of .ci/run, so that its long steps do not delay the end of this tier.
-    start 5 "Protocol and simulator" run_group timeless
-    step "Unit tests" run_group unit
-else
-    # The planted bugs get a separate build, so that no node binary contains them. It selects the whole workspace to reuse the
-    # dependencies, but compiles only the protocol and the simulator. It can use only one core, so it goes before the others.
-    start 17 "Planted bugs" cargo test --workspace --features logmesh-sim/planted --test planted
-    start 19 "Protocol and simulator" run_group timeless
-    # Even without examples, rustdoc would read each crate.
-    if grep -rqE --include '*.rs' '^ *//[/!] ```' protocol node sim; then
-        start 19 "Examples in documentation" cargo test --workspace --doc
-    fi
-    start 19 "Scripts of the benchmark" python3 -B -m unittest discover --start-directory node/benches/peers
-    step "Unit tests" run_group unit
-    step "Models" make test-models BINARY="$logmesh"
-    step "The operator" run_operator --seed 1 --seed 2
-    step "The operator with forwarders" run_operator --replay "start auth=tokens; push; forward hosts=20; finish"
-fi
-# Sets the threads as .cargo/config.toml does.
-RUST_TEST_THREADS=${RUST_TEST_THREADS:-1000} step "End-to-end tests" run_group e2e
+[[ $part == nodes ]] || test_crates
+[[ $part == crates ]] || test_nodes
 wait_started
 report_skipped
 finish

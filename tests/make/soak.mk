@@ -73,11 +73,17 @@ soak-packages: $(if $(BINARY),,build) ## install and run the packages (needs roo
 soak-page: setup-tests ## measure the page for 10 minutes
 	LOGMESH_BENCH_LIVE_SECONDS=600 $(MAKE) bench-page
 
+# The planted bugs get a separate build, so that no node binary contains them. It selects the whole workspace to reuse the
+# dependencies, but compiles only the protocol and the simulator.
+soak-planted: setup ## check that the simulator finds each planted bug
+	cargo test --workspace --features logmesh-sim/planted --test planted
+
 soak-queries: setup-tests ## run millions of random queries
 	PROPTEST_CASES=50000 cargo test --workspace --lib queries_over_plain_lines
 
 # Seeds from 10000000000000 on have all kinds of faults. The other tests draw their own seeds, unless .ci/run sets them.
-soak-random: test-all ## run all tests and 300 simulations with new seeds
+soak-random: test-all ## run all tests, and 300 simulations with new seeds beside 200 with fixed ones
+	cargo test --workspace --test seeds two_hundred_random_simulations -- --ignored
 	$(TARGET)/debug/logmesh-sim fuzz --seeds 300 --from $$((10003000000000 + $$(date +%s) * 300))
 
 soak-ranking: example-ranking ## run the example at its full size
