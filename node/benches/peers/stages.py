@@ -11,6 +11,7 @@ import time
 import tomllib
 from collections.abc import Callable
 from contextlib import ExitStack, closing
+from copy import copy
 from functools import partial
 from pathlib import Path
 from statistics import median
@@ -34,6 +35,7 @@ TARGETS = {
     "memory": Target("peak memory for millions of groups, against 1 GB", "MB", 1),
 }
 MANY_GROUPS = "* | stats count() as n, max(duration_ms) by trace_id | stats count(), sum(n)"
+GROUPS_MILLIONS = 5.2
 
 type Run = Callable[[], int]
 
@@ -79,7 +81,7 @@ def compare(binary: Path, stores: list[tuple[Server, Cluster]], table: Report) -
     (small, few), (node, logs), *peers = stores
     for key, cases in tomllib.loads(Path(__file__).with_suffix(".toml").read_text()).items():
         for case in cases:
-            question, name = case["question"], "`" + case["question"].replace("|", "\\|") + "`"
+            question, name = case["question"], f"`{case['question']}`"
             runs: list[Run] = [partial(ask, node, logs, question), partial(ask, small, few, question)]
             if key == "logql":
                 runs.append(partial(ask_in_logql, node, logs, case["other"]))
@@ -100,8 +102,15 @@ def compare(binary: Path, stores: list[tuple[Server, Cluster]], table: Report) -
         printed = partial(command, binary, system, "query", question, *period)
         (route, _), (ours, _) = timed([partial(ask, system, size, question), printed])
         table.add(Row(size.directory.name, "10,000 rows", TARGETS["command"], {Logmesh.name: ours}, False, route))
+    measure_memory(node, logs, table)
+
+
+def measure_memory(node: Server, logs: Cluster, table: Report) -> None:
+    """Groups the first records by their ids, which all differ."""
+    first = copy(logs)
+    first.end = min(logs.end, logs.start + round(GROUPS_MILLIONS / MILLIONS_PER_DAY * DAY))
     node.reset_peak()
-    seconds, _, body = node.get(path_of(logs, MANY_GROUPS))
+    seconds, _, body = node.get(path_of(first, MANY_GROUPS))
     name = f"{json.loads(body)['rows'][0][0]:,} groups in {seconds:.0f} s"
     table.add(Row("memory", name, TARGETS["memory"], {Logmesh.name: node.peak_bytes() / 1e6}, False, 1000))
 
