@@ -178,8 +178,8 @@ impl Inquiry<'_> {
         if !has_lines && !self.asking.is_lasting && !is_meant_as_logql(question.search()) {
             evaluated.admitted = None;
             let words = Vec::from_iter([question.search()].into_iter().chain(question.filters())).join(" ");
-            let why = self.within(self.asking.within.clone().unwrap_or_else(all_streams)).why(&words).await;
-            self.notes.extend(why.ok().map(|(why, _)| why.message).filter(|message| !message.is_empty()));
+            let why = self.within(self.asking.within.clone().unwrap_or_else(all_streams)).cause(&words).await;
+            self.notes.extend(why.ok().filter(|message| !message.is_empty()));
         }
         for (at, Column { name, .. }) in plan.columns.iter().enumerate().filter(|_| *has_lines) {
             if plan.fields.contains(name) && !plan.lists.contains(name) && rows.iter().all(|row| row[at].is_empty()) {

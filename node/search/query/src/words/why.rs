@@ -11,34 +11,41 @@ use super::super::error::QueryError;
 use super::WordSearch;
 
 impl WordSearch<'_> {
-    /// Says why a text finds no lines.
+    /// Says why a text finds no lines, and which similar searches find some.
     pub async fn why(mut self, text: &str) -> Result<(Why, Completeness), QueryError> {
+        Ok((self.explain(text, true).await?, self.completeness))
+    }
+
+    /// Returns only the message of [`Self::why`]. A similar search can take much longer than the one that has found nothing.
+    pub async fn cause(mut self, text: &str) -> Result<String, QueryError> {
+        Ok(self.explain(text, false).await?.message)
+    }
+
+    async fn explain(&mut self, text: &str, wants_hints: bool) -> Result<Why, QueryError> {
         let words = self.read(text).await?;
-        let why = if !self.finds(&Words::default()).await? {
+        Ok(if !self.finds_likely(&Words::default()).await? {
             Why { message: "there are no lines to search in this time range".to_owned(), hints: Vec::new() }
         } else if self.finds(&words).await? {
             Why::default()
         } else {
-            self.examine(&words).await?
-        };
-        Ok((why, self.completeness))
+            self.examine(&words, wants_hints).await?
+        })
     }
 
-    async fn examine(&mut self, words: &Words) -> Result<Why, QueryError> {
+    async fn examine(&mut self, words: &Words, wants_hints: bool) -> Result<Why, QueryError> {
         let (mut reasons, mut hints) = (Vec::new(), Vec::new());
         for (at, clause) in words.clauses.iter().enumerate() {
-            if reasons.len() < REASONS_MAX && !self.finds(&Words::with(vec![clause.clone()])).await? {
+            let is_whole = words.clauses.len() == 1;
+            if reasons.len() < REASONS_MAX && (is_whole || !self.finds(&Words::with(vec![clause.clone()])).await?) {
                 let label = self.label_with(clause).await?;
                 let note = label
                     .as_ref()
                     .map(|(name, _)| format!(" (the label {name} has it, but words do not search labels)"));
                 reasons.push(self.reason(clause).await? + &note.unwrap_or_default());
-                for replacement in
-                    label.map(|(_, term)| term).into_iter().chain(widened(clause)).chain(as_level(clause))
-                {
-                    hints.extend(self.hint(words, at, Some(replacement)).await?);
+                let replacements = label.map(|(_, term)| term).into_iter().chain(widened(clause)).chain(as_level(clause));
+                for replacement in replacements.map(Some).chain([None]).filter(|_| wants_hints) {
+                    hints.extend(self.hint(words, at, replacement).await?);
                 }
-                hints.extend(self.hint(words, at, None).await?);
             }
         }
         if !reasons.is_empty() {
