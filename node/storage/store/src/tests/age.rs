@@ -86,7 +86,7 @@ fn after_a_start_neither_upkeep_nor_a_finished_erasure_reads_packs_headers_or_le
     world.store.db().packing.lock().files.clear();
     // The witness may read RocksDB's file `CURRENT`, which has 16 bytes.
     let read = bytes_read(|| world.store.tidy().unwrap());
-    assert!(read < 64, "{read} bytes");
+    assert!(read <= 16, "{read} bytes");
     assert!(world.store.db().packing.lock().files.is_empty());
     assert_eq!(world.store.stats().wal_bytes, 0);
     let read =
