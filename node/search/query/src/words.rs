@@ -363,9 +363,11 @@ impl<'a> WordSearch<'a> {
         let may_be_hidden = !is_always_set && self.outlasts_gap();
         self.has_unknown_name |= is_unknown;
         self.reads_messages |= may_be_hidden;
+        let marked = Vec::from_iter(term.tests.iter().filter(|_| may_be_hidden).filter_map(with_leading_mark));
         if (is_unknown && self.is_lasting) || may_be_hidden {
             term.tests.extend(missing_cases(term));
         }
+        term.tests.extend(marked);
         term.tests.extend(if is_open { term.others.clone() } else { found });
         Ok(())
     }
@@ -562,6 +564,12 @@ fn missing_cases(term: &Term) -> Vec<Test> {
         cases.extend((!term.tests.contains(&case) && !cases.contains(&case)).then_some(case));
     }
     cases
+}
+
+/// Returns the test for the name of a field with a leading `@`.
+fn with_leading_mark(test: &Test) -> Option<Test> {
+    let Test::Field(key, value) = test else { return None };
+    Some(label_of(key)).filter(|name| !name.starts_with('_')).map(|name| Test::Field(format!("_{name}"), value.clone()))
 }
 
 fn is_level(test: &Test) -> bool {

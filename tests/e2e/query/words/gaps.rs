@@ -49,14 +49,14 @@ fn a_rule_that_is_saved_while_a_node_is_missing_finds_the_spellings_that_only_th
     mesh.wait_member(0, &mesh.nodes[1].plan.name, "away");
     let rules = [whole, saved("Unseen", "user:ann"), saved("Seen", "user:bob")];
     let unseen = [json!(["user=ann"]), json!(["USER=ann"]), json!([r#"{"msg":"user=ann"}"#]), json!(["by user:ann"])];
-    for entry in unseen.into_iter().chain([json!(["paid", { "User": "bob" }])]) {
+    for entry in unseen.into_iter().chain([json!([r#"{"@user":"ann"}"#]), json!(["paid", { "User": "bob" }])]) {
         send(&client, json!({ "app": "b" }), 0, entry);
     }
     let value = |query: String| {
         client.get_with("/loki/api/v1/query", &[("query", &query)]).unwrap().json()["data"]["result"][0]["value"][1]
             .take()
     };
-    assert_eq!(rules.map(value), ["1", "4", "2"]);
+    assert_eq!(rules.map(value), ["1", "5", "2"]);
 }
 
 /// Sends the translations to one node, and all other requests to another.
