@@ -42,7 +42,8 @@ impl WordSearch<'_> {
                     .as_ref()
                     .map(|(name, _)| format!(" (the label {name} has it, but words do not search labels)"));
                 reasons.push(self.reason(clause).await? + &note.unwrap_or_default());
-                let replacements = label.map(|(_, term)| term).into_iter().chain(widened(clause)).chain(as_level(clause));
+                let replacements =
+                    label.map(|(_, term)| term).into_iter().chain(widened(clause)).chain(as_level(clause));
                 for replacement in replacements.map(Some).chain([None]).filter(|_| wants_hints) {
                     hints.extend(self.hint(words, at, replacement).await?);
                 }
