@@ -113,10 +113,11 @@ fn check_shared_features(mesh: &Mesh, records: usize) {
         assert!(reply.is_complete(), "neither release takes the other for an older one: {}", reply.text());
     }
     let changed = format!("sum by (app) (count_over_time({KEPT} | drop app | logfmt [1h]))");
-    for at in [0, 2] {
-        let reply = mesh.client(at).get_with("/loki/api/v1/query", &[("query", &changed)]).expect("the node answers");
-        assert!(!reply.is_complete() && reply.text().contains("as Loki 3 does"), "{}", reply.text());
-    }
+    let [new, old] =
+        [0, 2].map(|at| mesh.client(at).get_with("/loki/api/v1/query", &[("query", &changed)]).expect("it answers"));
+    assert!(!new.is_complete() && new.text().contains("as Loki 3 does"), "{}", new.text());
+    // The older node cannot warn its client.
+    assert!(old.status >= 400 && old.text().contains("send it to an upgraded node"), "{}", old.text());
 }
 
 /// Node c runs the previous release. Each release sees the views of the other, and the alerts of its rules.
