@@ -117,7 +117,8 @@ fn check_shared_features(mesh: &Mesh, records: usize) {
         [0, 2].map(|at| mesh.client(at).get_with("/loki/api/v1/query", &[("query", &changed)]).expect("it answers"));
     assert!(!new.is_complete() && new.text().contains("as Loki 3 does"), "{}", new.text());
     // The older node cannot warn its client.
-    assert!(old.status >= 400 && old.text().contains("send it to an upgraded node"), "{}", old.text());
+    let is_explained = ["as Loki 3 does", "send it to an upgraded node"].iter().all(|part| old.text().contains(part));
+    assert!(old.status >= 400 && is_explained, "{}", old.text());
 }
 
 /// Node c runs the previous release. Each release sees the views of the other, and the alerts of its rules.
