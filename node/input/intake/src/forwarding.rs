@@ -228,7 +228,12 @@ impl Forwarding {
     }
 
     fn drain_time(&self) -> Duration {
-        if self.is_short_lived() { LAST_DRAIN_TIME } else { DRAIN_TIME }
+        if self.may_not_return() { LAST_DRAIN_TIME } else { DRAIN_TIME }
+    }
+
+    /// Tells whether this may be the last stop of the host. Before its enrolment, it does not know its terms.
+    fn may_not_return(&self) -> bool {
+        self.terms.borrow().as_ref().is_none_or(|terms| terms.is_short_lived)
     }
 
     /// Applies the rules and the classes before it lets records in.
@@ -267,7 +272,7 @@ const COPIES_WAIT: Duration = Duration::from_secs(5);
 const COUNT_WAIT: Duration = Duration::from_secs(2);
 /// Maximum time for which a stopping forwarder delivers.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
-/// The same on a short-lived host. Kubernetes kills a process 30 seconds after its signal.
+/// The same on a host that may be short-lived. Kubernetes kills a process 30 seconds after its signal.
 const LAST_DRAIN_TIME: Duration = Duration::from_secs(18);
 /// Maximum time for the last report.
 const LAST_REPORT_TIME: Duration = Duration::from_secs(2);

@@ -98,6 +98,8 @@ fn a_short_lived_host_that_enrols_while_it_stops_delivers_its_held_records() {
         scope.spawn(|| assert!(web.terminate().success()));
         let is_stopping = || client.try_json("/logmesh/v1/status").is_none_or(|status| status["state"] == "stopping");
         eventually(SHORT_TIMEOUT, "it stops", || is_stopping().then_some(()));
+        // A host that will return stops trying after this time.
+        std::thread::sleep(std::time::Duration::from_secs(5));
         mesh.nodes[0].restart();
     });
     wait_redacted(&mesh.nodes[0]);

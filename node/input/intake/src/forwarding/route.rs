@@ -12,6 +12,8 @@ pub(super) struct Route {
     present: usize,
     /// How many further requests the present member may leave unanswered. `None` until it has answered one.
     retries: Option<u32>,
+    /// Whether the pauses stay short, because the host has little time left.
+    is_hurried: bool,
 }
 
 struct Member {
@@ -29,13 +31,17 @@ impl Route {
         urls.dedup();
         let present = urls.iter().position(|url| Some(url.as_str()) == first).unwrap_or(0);
         let members = urls.into_iter().map(|url| Member { url, ready_at: now, failures: 0 }).collect();
-        Self { members, present, retries: None }
+        Self { members, present, retries: None, is_hurried: false }
     }
 
     /// Replaces the members, but stays with the present one.
     pub(super) fn learn(&mut self, mut urls: Vec<String>, id: &str, now: Instant) {
         urls.push(self.member().to_owned());
-        let mut new = Self { retries: self.retries, ..Self::new(urls, id, Some(self.member()), now) };
+        let mut new = Self {
+            retries: self.retries,
+            is_hurried: self.is_hurried,
+            ..Self::new(urls, id, Some(self.member()), now)
+        };
         for known in self.members.drain(..) {
             if let Some(member) = new.members.iter_mut().find(|member| member.url == known.url) {
                 *member = known;
@@ -58,6 +64,12 @@ impl Route {
         self.members[self.present].ready_at
     }
 
+    /// Ends all pauses, and keeps the next ones short.
+    pub(super) fn hurry(&mut self, now: Instant) {
+        self.is_hurried = true;
+        self.members.iter_mut().for_each(|member| member.ready_at = member.ready_at.min(now));
+    }
+
     /// Notes an answer. One to a report alone does not show that the member takes batches again.
     pub(super) fn on_answer(&mut self, ends_failures: bool) {
         self.retries = Some(RETRIES);
@@ -75,7 +87,8 @@ impl Route {
             (self.retries, member.ready_at) = (Some(left), now + with_jitter(RETRY_PAUSE.max(failed.retry_after)));
             return;
         }
-        let backoff = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(member.failures)).min(pause_max.max(PAUSE_MIN));
+        let pause_max = if self.is_hurried { PAUSE_MIN } else { pause_max.max(PAUSE_MIN) };
+        let backoff = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(member.failures)).min(pause_max);
         member.ready_at = now + with_jitter(backoff.max(failed.retry_after));
         member.failures = member.failures.saturating_add(1);
         // All members apply the same limits.

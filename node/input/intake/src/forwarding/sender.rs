@@ -85,7 +85,8 @@ struct Times {
     next_batches: Instant,
     /// When the postponed batches are due again.
     resume: Option<Instant>,
-    /// Set when the node stops.
+    /// When the stop of the node began, and when its delivery must end.
+    stop: Option<Instant>,
     deadline: Option<Instant>,
 }
 
@@ -122,6 +123,7 @@ impl Sender {
             next_report: now,
             next_batches: now,
             resume: None,
+            stop: None,
             deadline: None,
         };
         Self {
@@ -164,10 +166,18 @@ impl Sender {
                 }
                 Some(()) = OptionFuture::from(wake.map(sleep_until)) => {}
                 () = async { shared.stored.notified().await; sleep_until(next_look).await } => {}
-                () = shared.ending.cancelled(), if self.times.deadline.is_none() => {
-                    self.times.deadline = Some(Instant::now() + shared.drain_time());
-                }
+                () = shared.ending.cancelled(), if self.times.deadline.is_none() => self.on_stop(),
             }
+        }
+    }
+
+    /// A host that may not return keeps trying until the deadline, however long its pauses have grown.
+    fn on_stop(&mut self) {
+        let (now, shared) = (Instant::now(), &self.parts.shared);
+        (self.times.stop, self.times.deadline) = (Some(now), Some(now + shared.drain_time()));
+        if shared.may_not_return() {
+            self.session.route.hurry(now);
+            self.times.next_report = self.times.next_report.min(now);
         }
     }
 
@@ -412,8 +422,7 @@ impl Sender {
         let mut report = self.report(&[]);
         if unsent_batches == 0 && is_collected && !report.is_held_up {
             // The host may have written further lines since the stop began.
-            let draining =
-                self.times.deadline.map(|it| (it - self.parts.shared.drain_time()).elapsed()).unwrap_or_default();
+            let draining = self.times.stop.map(|stop| stop.elapsed()).unwrap_or_default();
             (report.has_stopped, report.caught_up) = (true, Some(Clock::timestamp().saturating_sub(draining)));
         }
         let body = wire::encode(&report, []);
