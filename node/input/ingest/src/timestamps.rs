@@ -17,6 +17,7 @@ mod order;
 mod pairs;
 mod pattern;
 mod resolve;
+mod typed;
 mod unix;
 mod zones;
 
@@ -33,6 +34,7 @@ pub(crate) use self::fields::is_zone_field;
 use self::fields::{Fields, Role};
 pub use self::neighbours::Neighbours;
 use self::order::Shifts;
+pub use self::typed::{TypedRange, TypedTimes};
 use self::zones::Zone;
 pub use self::zones::zone_named;
 use crate::text::without_colours;

@@ -61,6 +61,25 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
     bytes.ok_or_else(|| format!("{text:?} is not a size; write it like 4096, 20KB, 8MiB or 1.5GiB"))
 }
 
+/// Parses a number with any unit that the page prints, such as `1,200`, `1.5k`, `800 ms`, `20 kB/s` or `5%`. Returns it in
+/// `seconds`, `bytes`, `percent`, or as a plain `number`.
+pub fn parse_amount(text: &str) -> Result<(f64, &'static str), String> {
+    let typed = text.trim().trim_end_matches("/s");
+    let (sign, typed) = typed.strip_prefix('-').map_or((1.0, typed), |rest| (-1.0, rest));
+    let has_thousands = typed.split(',').skip(1).all(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() == 3);
+    let typed = if has_thousands { typed.replace(',', "") } else { typed.to_owned() };
+    let plain =
+        [("", 1.0), ("k", 1e3), ("M", 1e6), ("G", 1e9), ("T", 1e12), ("%", 1.0)].into_iter().find_map(|(end, size)| {
+            let number = typed.strip_suffix(end)?.trim().parse::<f64>().ok().filter(|number| number.is_finite())?;
+            Some((number * size, if end == "%" { "percent" } else { "number" }))
+        });
+    let amount = plain.or_else(|| Some((parse_duration(&typed).ok()?.as_secs_f64(), "seconds")));
+    let amount = amount.or_else(|| Some((parse_size(&typed).ok()? as f64, "bytes")));
+    amount
+        .map(|(number, unit)| (sign * number, unit))
+        .ok_or_else(|| "write a number like 10, 800ms, 1.5GiB or 5%".to_owned())
+}
+
 /// Formats a size in the largest binary unit that is exact.
 pub fn show_size(bytes: u64) -> String {
     show_in(bytes, [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)], "B")
@@ -122,6 +141,20 @@ mod tests {
         for bad in ["", "MiB", "5M", "1.000", "1,5GB", "1 000B", "1MiB1KiB", "99999999TiB", "-1"] {
             assert!(parse_size(bad).is_err(), "{bad:?} was read");
         }
+    }
+
+    #[test]
+    fn amounts_have_the_units_that_the_page_prints() {
+        for (texts, amount) in [
+            ("1500|1,500|1.5k|1.5e3", (1500.0, "number")),
+            ("800ms|0.8 s|800,000 µs", (0.8, "seconds")),
+            ("-1.5 min|-90s", (-90.0, "seconds")),
+            ("20KB|20 kB/s", (20_000.0, "bytes")),
+            ("5%|5 %", (5.0, "percent")),
+        ] {
+            texts.split('|').for_each(|text| assert_eq!(parse_amount(text), Ok(amount), "{text}"));
+        }
+        "|k|inf|NaN|1,5|1) or vector(1".split('|').for_each(|bad| assert!(parse_amount(bad).is_err(), "{bad}"));
     }
 
     proptest! {

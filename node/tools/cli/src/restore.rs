@@ -20,7 +20,7 @@ use serde_json::json;
 use super::backup::{LinkFlags, Source};
 use super::consent::{Consent, say};
 use super::output::{counted, human_bytes, human_duration, printable, warn};
-use super::period::{now, parse_time};
+use super::period::{check_time, now, parse_ends};
 use super::{Exit, Failure};
 
 /// Restores a backup.
@@ -39,11 +39,11 @@ pub(super) struct Restore {
     #[arg(long, value_name = "TIME", value_parser = parse_duration, conflicts_with = "start")]
     since: Option<Duration>,
     /// Restore only the hours from this time, such as '2026-11-23 14:00' (local time) or 2026-11-23T14:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    start: Option<i64>,
+    #[arg(long, value_name = "TIME", value_parser = check_time)]
+    start: Option<String>,
     /// Restore only the hours up to this time
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    end: Option<i64>,
+    #[arg(long, value_name = "TIME", value_parser = check_time)]
+    end: Option<String>,
     /// Leave out settings, tokens, limits, rules and alerts. Deletions and retention classes are always restored
     #[arg(long)]
     records_only: bool,
@@ -137,8 +137,9 @@ impl Restore {
 
     fn range(&self) -> Result<TimeRange, Failure> {
         let since = self.since.map(|since| now().saturating_sub(since));
-        let start = self.start.map(Timestamp::from_nanos).or(since).unwrap_or(ALWAYS.start);
-        let end = self.end.map_or(ALWAYS.end, Timestamp::from_nanos);
+        let (start, end) = parse_ends(self.start.as_deref(), self.end.as_deref()).map_err(Failure::Usage)?;
+        let start = start.map(Timestamp::from_nanos).or(since).unwrap_or(ALWAYS.start);
+        let end = end.map_or(ALWAYS.end, Timestamp::from_nanos);
         if start < end {
             Ok(TimeRange { start, end })
         } else {

@@ -91,7 +91,12 @@ impl<'a> Cursor<'a> {
 
     /// Reads the English name of a weekday, or at least three of its letters.
     pub(super) fn weekday(&mut self) -> Option<()> {
-        self.name(&WEEKDAYS).map(drop)
+        self.day_of_week().map(drop)
+    }
+
+    /// Like [`Cursor::weekday`], and returns the days after Monday.
+    pub(super) fn day_of_week(&mut self) -> Option<i8> {
+        self.name(&WEEKDAYS).map(|index| index as i8)
     }
 
     fn name(&mut self, names: &[&str]) -> Option<usize> {
@@ -149,7 +154,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads `AM` or `PM`, and returns the hour on the 24-hour clock. Java, .NET and Node.js write a narrow space first.
-    fn half_day(&mut self, hour: i8) -> Option<i8> {
+    pub(super) fn half_day(&mut self, hour: i8) -> Option<i8> {
         _ = self.take(" ") || self.take("\u{202f}") || self.take("\u{a0}");
         let shift = if self.one_of(b"AaPp")?.eq_ignore_ascii_case(&b'p') { 12 } else { 0 };
         let is_half = self.one_of(b"Mm").is_some() || self.take(".m.") || self.take(".M.") || self.take(". m.");

@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::layout::{Date, Day, Reading};
 use super::order::Shifts;
-use super::zones::{Zone, zone_named};
+use super::zones::{Zone, own_offset, zone_named};
 use super::{DateOrder, Doubt, Finding, FoundTimestamp, Layout, Lead, TimestampFormat, TimestampReader};
 
 /// One meaning of a timestamp.
@@ -88,7 +88,8 @@ impl TimestampReader {
             Zone::Unstated => (None, None),
             Zone::Offset(seconds) => (of_seconds(seconds), None),
             Zone::Abbreviation(name, seconds) => {
-                let offset = self.own_offset(name, at).or_else(|| of_seconds(seconds?));
+                let own = Offset::UTC.to_timestamp(at).ok().and_then(|near| own_offset(&self.zone, name, near));
+                let offset = own.or_else(|| of_seconds(seconds?));
                 (offset, offset.is_none().then_some(Doubt::AmbiguousZone(name)))
             }
             Zone::Name(name) => zone_named(name).map_or((None, Some(Doubt::UnknownZone)), |zone| {
@@ -97,15 +98,6 @@ impl TimestampReader {
             }),
             Zone::Unknown => (None, Some(Doubt::UnknownZone)),
         }
-    }
-
-    /// Returns the offset that has this abbreviation in the configured zone, at that time or in the other season.
-    fn own_offset(&self, abbreviation: &str, at: DateTime) -> Option<Offset> {
-        let near = Offset::UTC.to_timestamp(at).ok()?;
-        [0, -91, 91, 182].into_iter().find_map(|days| {
-            let offset = self.zone.to_offset_info(near.checked_add(DAY * days).ok()?);
-            (offset.abbreviation() == abbreviation).then(|| offset.offset())
-        })
     }
 
     /// Returns the offset of a zone at a local time. In the hour that occurs twice, only a recent line is certain.

@@ -2,7 +2,8 @@
 
 mod long_names;
 
-use jiff::tz::{self, TimeZone, TimeZoneDatabase};
+use jiff::tz::{self, Offset, TimeZone, TimeZoneDatabase};
+use jiff::{SignedDuration, Timestamp};
 
 use super::cursor::Cursor;
 
@@ -14,6 +15,14 @@ pub fn zone_named(name: &str) -> Result<TimeZone, jiff::Error> {
 /// Prefers the database of the host, which gets updates. That of Debian 13 lacks older names, such as `US/Eastern`.
 fn look_up(of_host: &TimeZoneDatabase, name: &str) -> Result<TimeZone, jiff::Error> {
     of_host.get(name).or_else(|_| TimeZoneDatabase::bundled().get(name))
+}
+
+/// Returns the offset that has this abbreviation in a zone, near this time or in the other season.
+pub(super) fn own_offset(zone: &TimeZone, abbreviation: &str, near: Timestamp) -> Option<Offset> {
+    [0, -91, 91, 182].into_iter().find_map(|days| {
+        let offset = zone.to_offset_info(near.checked_add(SignedDuration::from_hours(24 * days)).ok()?);
+        (offset.abbreviation() == abbreviation).then(|| offset.offset())
+    })
 }
 
 /// A time zone as it was written.

@@ -11,7 +11,7 @@ use logmesh_settings::config::parse_duration;
 
 use crate::client::Target;
 use crate::output::{human_count, stderr, stdout, warn};
-use crate::period::{now, parse_time};
+use crate::period::{check_time, now, parse_ends};
 use crate::{Exit, Failure};
 
 /// The flags for copying from Loki.
@@ -27,11 +27,11 @@ pub(super) struct FromLoki {
     #[arg(long, value_name = "TIME", value_parser = parse_duration, conflicts_with_all = ["file", "from"], help_heading = HEADING)]
     since: Option<Duration>,
     /// Copy from this time, such as '2026-11-23 14:00' (local time) or 2026-11-23T14:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "file", help_heading = HEADING)]
-    from: Option<i64>,
+    #[arg(long, value_name = "TIME", value_parser = check_time, conflicts_with = "file", help_heading = HEADING)]
+    from: Option<String>,
     /// Copy up to this time, which is not included [default: now]
-    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "file", help_heading = HEADING)]
-    to: Option<i64>,
+    #[arg(long, value_name = "TIME", value_parser = check_time, conflicts_with = "file", help_heading = HEADING)]
+    to: Option<String>,
     /// The tenant to copy, which keeps its name. Can be repeated
     #[arg(long, env = "LOGMESH_TENANT", value_delimiter = ',', help_heading = HEADING)]
     tenant: Vec<String>,
@@ -65,13 +65,14 @@ pub(super) struct FromLoki {
 impl FromLoki {
     /// Checks all tenants, and then copies and counts one after the other.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let (query, range) = (self.query.as_deref().map(parse_query).transpose()?, self.range()?);
+        let (from, to) = parse_ends(self.from.as_deref(), self.to.as_deref()).map_err(Failure::Usage)?;
+        let (query, range) = (self.query.as_deref().map(parse_query).transpose()?, self.range(from, to)?);
         let plan = Plan {
             connection: &Connection::new(self.from_loki.as_deref().unwrap_or_default(), &self.loki)?,
             node: &self.target.client(NODE_TIMEOUT)?,
             query: query.as_ref(),
             range,
-            typed_range: (self.since, self.from, self.to),
+            typed_range: (self.since, from, to),
             state_dir: self.state_dir.as_deref(),
             restart: self.restart,
             allow_loss: self.allow_loss,
@@ -94,12 +95,12 @@ impl FromLoki {
         Ok(exit)
     }
 
-    fn range(&self) -> Result<Span, Failure> {
+    fn range(&self, from: Option<i64>, to: Option<i64>) -> Result<Span, Failure> {
         // Whole seconds give ranges that every version of Loki can count.
         let now = now().as_nanos() / SECOND * SECOND + SECOND;
-        let end = self.to.map_or(now, |to| to.min(now + DAY));
+        let end = to.map_or(now, |to| to.min(now + DAY));
         let since = |since: Duration| end.min(now).saturating_sub(i64::try_from(since.as_nanos()).unwrap_or(i64::MAX));
-        let problem = match self.from.or(self.since.map(since)) {
+        let problem = match from.or(self.since.map(since)) {
             None => "say which times to copy, for example with --since 30d or --from 2026-11-23",
             Some(..EARLIEST) => "the range begins before 2002; write its start like 2026-11-23T14:00:00Z",
             Some(start) if start >= end => "the range must begin before it ends",
