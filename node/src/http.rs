@@ -47,6 +47,8 @@ mod tables;
 mod tail;
 mod tokens;
 mod transfer;
+mod typed;
+mod versions;
 mod views;
 
 pub(crate) use connections::{Listener, PROTOCOLS, Server};

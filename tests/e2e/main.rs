@@ -50,6 +50,7 @@ mod interface {
     pub(crate) mod references;
     mod stored_questions;
     pub(crate) mod tables;
+    mod versions;
     pub(crate) mod views;
 }
 

@@ -9,6 +9,7 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use logmesh_access::{Grant, Right, Tenants};
+use logmesh_admin::dashboards::Client;
 use logmesh_logql::{is_same_selector, parse_stored_selector};
 use logmesh_query::Scope;
 use logmesh_runtime::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
@@ -50,6 +51,11 @@ impl Caller {
     /// Returns the name of the token or the person, for what they save.
     pub(super) fn author(&self) -> Option<String> {
         self.has_token.then(|| self.grant.name.clone())
+    }
+
+    /// Returns the caller as the owner of shared things.
+    pub(super) fn client(&self) -> Result<Client, Refused> {
+        Ok(Client { tenants: self.scope()?.tenants, author: self.author(), grant: Grant::clone(&self.grant) })
     }
 
     /// Returns the caller of a request. Fails on a route that is open to all clients.

@@ -3,13 +3,9 @@
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
-use logmesh_access::Grant;
-use logmesh_admin::dashboards::{Client, DashboardError, Dashboards, Edit};
+use logmesh_admin::dashboards::{DashboardError, Dashboards, Edit};
 use logmesh_api::dashboards::{DASHBOARD_BYTES_MAX, Save, Saved};
-use logmesh_protocol::replica::Replica;
 use logmesh_runtime::policies::PolicyError;
-use logmesh_runtime::policies::slots::Writer;
-use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use super::body;
@@ -17,6 +13,7 @@ use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
+use super::versions::{undo_of, write};
 use crate::app::{App, SharedApp};
 
 type Answer<T> = Result<SortedJson<T>, Refused>;
@@ -58,7 +55,8 @@ pub(super) async fn save(State(app): State<SharedApp>, caller: Caller, uri: Uri,
         let form = "the body must be JSON like {\"dashboard\": {\"name\": …}}";
         let save: Save = serde_json::from_slice(&body).map_err(|error| format!("{form}: {error}"))?;
         save.dashboard.require(level).map_err(|off| off.to_string())?;
-        Ok::<_, String>(Save { dashboard: save.dashboard.checked()?, ..save })
+        let base = save.base.map(|base| base.clone().checked().unwrap_or(base));
+        Ok::<_, String>(Save { dashboard: save.dashboard.checked()?, base, ..save })
     };
     let save = spawn_blocking(check).await.map_err(|_| PolicyError::Stopping)?.map_err(Refused::bad_request)?;
     caller.audit(&Params::default().with("name", &save.dashboard.name));
@@ -73,12 +71,12 @@ pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Ur
     change(&app, &caller, Edit::Remove { id, version, forever: params.flag("forever")? }).await
 }
 
-/// `POST /logmesh/v1/dashboard/undo?id=…&version=…&to=…`, or with a form.
+/// `POST /logmesh/v1/dashboard/undo?id=…&version=…&of=…&to=…`, or with a form.
 pub(super) async fn undo(State(app): State<SharedApp>, caller: Caller, uri: Uri, body: Body) -> Answer<Saved> {
     caller.writable_tenant()?;
     let params = Params::read(&uri, &body::read_form(body, BODY_BYTES_MAX).await?);
-    let [version, to] = ["version", "to"].map(|name| params.first(name).map(str::to_owned));
-    change(&app, &caller, Edit::Undo { id: params.required("id")?.to_owned(), version, to }).await
+    let (version, undo) = (params.first("version").map(str::to_owned), undo_of(&params));
+    change(&app, &caller, Edit::Undo { id: params.required("id")?.to_owned(), version, undo }).await
 }
 
 async fn look_up<T: Send + 'static>(
@@ -86,45 +84,32 @@ async fn look_up<T: Send + 'static>(
     caller: &Caller,
     find: impl FnOnce(Dashboards<'_>) -> Result<T, DashboardError> + Send + 'static,
 ) -> Answer<T> {
-    let (client, table) = (client_of(caller, caller.scope()?.tenants), app.policies.table());
+    let (client, table) = (caller.client()?, app.policies.table());
     let found = spawn_blocking(move || find(Dashboards::of(&table, &client))).await;
     Ok(SortedJson(found.map_err(|_| PolicyError::Stopping)??))
 }
 
-/// Plans the edit on the state machine's table, so that no other change on this node comes between.
 async fn change(app: &App, caller: &Caller, edit: Edit) -> Answer<Saved> {
-    let (client, node) = (client_of(caller, vec![caller.writable_tenant()?]), app.node);
-    let (tell, told) = oneshot::channel();
-    let rows = move |replica: &Replica, now| {
-        let (saved, rows) = Dashboards::of(replica.policies(), &client).edit(&edit, Writer::of(replica, node, now))?;
-        let _ = tell.send(saved);
-        Ok::<_, DashboardError>(rows)
-    };
-    app.policies.change(rows).await?;
-    let saved = told.await.map_err(|_| PolicyError::Stopping)?;
+    let client = caller.client()?;
+    let saved =
+        write(app, caller, move |table, writer| Ok(Dashboards::of(table, &client).edit(&edit, writer)?)).await?;
     caller.audit(&Params::default().with("id", &saved.id).with("name", &saved.name).with("version", &saved.version));
     Ok(SortedJson(saved))
-}
-
-fn client_of(caller: &Caller, tenants: Vec<String>) -> Client {
-    let grant = Grant::clone(caller.grant());
-    Client { tenants, author: caller.author(), grant }
 }
 
 impl From<DashboardError> for Refused {
     fn from(error: DashboardError) -> Self {
         let status = match error {
             DashboardError::Policy(error) => return error.into(),
-            DashboardError::Unknown | DashboardError::Removed | DashboardError::UnknownVersion => StatusCode::NOT_FOUND,
+            DashboardError::Version(error) => return error.into(),
+            DashboardError::Unknown | DashboardError::Removed => StatusCode::NOT_FOUND,
             DashboardError::OnlyAdmins => StatusCode::FORBIDDEN,
-            DashboardError::Changed(_) | DashboardError::NameTaken | DashboardError::NothingToUndo => {
-                StatusCode::CONFLICT
-            }
+            DashboardError::Changed(_) | DashboardError::NameTaken => StatusCode::CONFLICT,
             DashboardError::TenantFull | DashboardError::MeshFull => StatusCode::BAD_REQUEST,
         };
         Self::new(status, error.to_string())
     }
 }
 
-/// Maximum size of a body. Larger than any dashboard, because it can be indented.
+/// Maximum size of a body. Larger than any dashboard with its base, because they can be indented.
 const BODY_BYTES_MAX: usize = 4 * DASHBOARD_BYTES_MAX;

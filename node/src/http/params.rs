@@ -25,14 +25,18 @@ impl Params {
     /// Parses the parameters of a URL, and refuses unknown and empty ones. If a misspelt `tenant` or `selector` were
     /// ignored, a change would apply to too much.
     pub(crate) fn read_known(uri: &Uri, known: &[&str]) -> Result<Self, Refused> {
-        let params = Self::read(uri, &Bytes::new());
-        if let Some((name, _)) = params.iter().find(|(name, value)| !known.contains(name) || value.is_empty()) {
+        Self::read(uri, &Bytes::new()).only(known)
+    }
+
+    /// Refuses a parameter that is empty or not `known`.
+    pub(crate) fn only(self, known: &[&str]) -> Result<Self, Refused> {
+        if let Some((name, _)) = self.iter().find(|(name, value)| !known.contains(name) || value.is_empty()) {
             return Err(Refused::bad_request(format!(
                 "parameter {name:?} is unknown or empty; use {}",
                 known.join(", ")
             )));
         }
-        Ok(params)
+        Ok(self)
     }
 
     /// Adds a parameter.

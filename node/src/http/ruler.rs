@@ -15,6 +15,7 @@ use axum::http::{HeaderMap, HeaderName, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post};
 use logmesh_access::{Grant, Right};
+use logmesh_admin::versions::{Planned, write};
 use logmesh_alerts::groups::{StoredGroup, removals};
 use logmesh_alerts::rule::source::{self, Translator};
 use logmesh_alerts::rule::{Group, check_name};
@@ -22,10 +23,11 @@ use logmesh_alerts::ruler::Loaded;
 use logmesh_api::alerts::groups::{AS_WRITTEN, GROUPS_PATH, GroupSpec, to_yaml};
 use logmesh_api::alerts::states::RULES_PATH;
 use logmesh_logql::{self as logql, QueryParams};
-use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::TimeRange;
 use logmesh_query::{Scope, result_len};
 use logmesh_runtime::clock::Clock;
+use logmesh_runtime::policies::PolicyTable;
+use logmesh_runtime::policies::slots::Writer;
 use serde_json::json;
 
 use super::caller::Caller;
@@ -121,11 +123,12 @@ async fn save(
     let spec = Translator { queries: &app.queries, scope: &scope, range, earlier }.translate(group).await?.spec;
     audit::record_queries(&caller, &audit::with_group(Params::default(), &spec))?;
     // A translation takes too long to hold the turn, so the conditions are checked again.
-    let _turn = app.policies.operator_turn().await;
+    let turn = app.policies.operator_turn().await;
     let known = replaced(&app, &caller, &place, &headers)?;
     let group = StoredGroup::new(place.tenant, place.namespace, spec, known.as_ref());
     let tag = tag_of(&group);
-    app.policies.save(app.node, move |table, writer| group.put(table, writer)).await?;
+    write(&app, &turn, caller.author(), move |table, writer| group.rows(table, writer, is_edit).map(|rows| ((), rows)))
+        .await?;
     Ok((tag, accepted()).into_response())
 }
 
@@ -188,13 +191,13 @@ async fn remove_namespace(
     caller: Caller,
     Path(namespace): Path<String>,
 ) -> Result<Response, Refused> {
-    let _turn = app.policies.operator_turn().await;
+    let turn = app.policies.operator_turn().await;
     let groups = visible(&app, caller.clone(), Some(&namespace)).await?;
     if groups.is_empty() {
         return Err(not_found(NO_GROUPS));
     }
     caller.audit(&groups.iter().fold(Params::default(), |params, group| params.with("group", &group.stored.spec.name)));
-    remove(&app, &groups).await
+    write(&app, &turn, caller.author(), removing(&groups)).await.map(|()| accepted())
 }
 
 /// `DELETE /loki/api/v1/rules/{namespace}/{group}`. With `rule`, and `namesake` for the number of earlier rules of that
@@ -205,8 +208,8 @@ async fn remove_group(
     Path((namespace, name)): Path<(String, String)>,
     uri: Uri,
 ) -> Result<Response, Refused> {
-    let (params, _turn) = (Params::read(&uri, &Bytes::new()), app.policies.operator_turn().await);
-    let group = named(visible(&app, caller, Some(&namespace)).await?, &name)?;
+    let (params, turn) = (Params::read(&uri, &Bytes::new()), app.policies.operator_turn().await);
+    let group = named(visible(&app, caller.clone(), Some(&namespace)).await?, &name)?;
     if params.contains("rule") {
         let (rule, namesake) = (params.required("rule")?, params.number("namesake")?.unwrap_or(0));
         let mut rest = group.stored.clone();
@@ -214,18 +217,18 @@ async fn remove_group(
         let (at, _) = found.ok_or_else(|| not_found("rule does not exist"))?;
         rest.spec.rules.remove(at);
         if !rest.spec.rules.is_empty() {
-            app.policies.save(app.node, move |table, writer| rest.put(table, writer)).await?;
+            write(&app, &turn, caller.author(), move |table, by| rest.rows(table, by, false).map(|rows| ((), rows)))
+                .await?;
             return Ok(accepted());
         }
     }
-    remove(&app, &[group]).await
+    write(&app, &turn, caller.author(), removing(&[group])).await.map(|()| accepted())
 }
 
-/// Removes the groups with one change of the policies.
-async fn remove(app: &App, groups: &[Arc<Loaded>]) -> Result<Response, Refused> {
+/// Returns the plan that removes these groups.
+fn removing(groups: &[Arc<Loaded>]) -> impl FnOnce(&PolicyTable, Writer) -> Planned<(), Refused> + use<> {
     let ids = BTreeSet::from_iter(groups.iter().map(|group| group.id.clone()));
-    app.policies.change(move |replica: &Replica, _| Ok::<_, Refused>(removals(replica.policies(), &ids))).await?;
-    Ok(accepted())
+    move |table, _| Ok(((), removals(table, &ids)))
 }
 
 /// Returns the groups of the request's tenant that its token may see.

@@ -3,11 +3,12 @@
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_admin::versions::expect;
 use logmesh_analysis::capture::Capture;
 use logmesh_api::fields::SavedField;
-use logmesh_protocol::replica::Replica;
 use logmesh_query::saved_fields::SavedFields;
 use logmesh_runtime::clock::{Clock, rfc3339};
+use logmesh_runtime::policies::PolicyTable;
 use logmesh_runtime::policies::slots::id_of;
 
 use super::body;
@@ -15,6 +16,7 @@ use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
+use super::versions::{expected, write};
 use crate::app::SharedApp;
 
 /// `GET /logmesh/v1/fields`
@@ -52,8 +54,13 @@ pub(super) async fn save(
         saved: rfc3339(Clock::timestamp()),
         ..SavedField::default()
     };
-    let saved = field.clone();
-    app.policies.save(app.node, move |table, writer| SavedFields::of(table).put(&saved, writer)).await?;
+    let (saved, version) = (field.clone(), expected(&params));
+    let plan = move |table: &PolicyTable, writer| {
+        let fields = SavedFields::of(table);
+        expect(version.as_deref(), fields.0.find(&saved.id).map(|(_, known)| &*known.saved))?;
+        Ok(((), vec![fields.put(&saved, writer)?]))
+    };
+    write(&app, &caller, plan).await?;
     Ok(SortedJson(with_stages(field, &capture)))
 }
 
@@ -65,10 +72,9 @@ pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Ur
     let Some((field, _)) = visible.into_iter().find(|(field, _)| field.id == id) else {
         return Err(Refused::new(StatusCode::NOT_FOUND, "there is no saved field with this id"));
     };
+    expect(params.first("version"), Some(&field.saved))?;
     caller.audit(&params.with("name", &field.name));
-    let rows =
-        move |replica: &Replica, _| Ok::<_, Refused>(SavedFields::of(replica.policies()).0.removals(|it| it == id));
-    app.policies.change(rows).await?;
+    write(&app, &caller, move |table, _| Ok(((), SavedFields::of(table).0.removals(|it| it == id)))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -21,7 +21,7 @@ use crate::app::{App, SharedApp};
 
 /// `GET /logmesh/v1/alerts/silences`
 pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result<SortedJson<Vec<Silence>>, Refused> {
-    Ok(SortedJson(visible(&app, &caller)?))
+    Ok(SortedJson(visible(&app, &caller).await?))
 }
 
 /// `POST /logmesh/v1/alerts/silences`, with a [`NewSilence`]. Replaces the silence with the same matchers.
@@ -53,9 +53,15 @@ pub(super) async fn add(
 pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Result<StatusCode, Refused> {
     let params = Params::read_known(&uri, &["id"])?;
     let id = params.required("id")?;
-    let silence = visible(&app, &caller)?.into_iter().find(|silence| silence.id == id).ok_or_else(|| {
+    let silence = visible(&app, &caller).await?.into_iter().find(|silence| silence.id == id).ok_or_else(|| {
         Refused::new(StatusCode::NOT_FOUND, "there is no silence with this id; `logmesh alerts silence list` shows all")
     })?;
+    if silence.is_foreign {
+        return Err(Refused::new(
+            StatusCode::FORBIDDEN,
+            "this silence was set outside your team, so you cannot end it",
+        ));
+    }
     if silence.covers_mesh && !caller.grant().has(Right::Admin) {
         return Err(Refused::new(
             StatusCode::FORBIDDEN,
@@ -75,7 +81,7 @@ async fn refuse_without_effect(app: &App, silence: &Silence) -> Result<(), Refus
     let Some(team) = &silence.selector else { return Ok(()) };
     app.queries.refuse_while_looking()?;
     let groups = app.alerts.ruler.groups(std::slice::from_ref(&silence.tenant), Some(team));
-    if silences::may_match(silence, &groups).await {
+    if !silences::matched_rules(silence, &groups).await.is_empty() {
         return Ok(());
     }
     let why = format!("nothing is silenced, because the team {team} has no such rule; an admin can give it one");
@@ -83,15 +89,19 @@ async fn refuse_without_effect(app: &App, silence: &Silence) -> Result<(), Refus
 }
 
 /// Returns the silences that the client may see. Matchers can quote labels, so they are as visible as views.
-fn visible(app: &App, caller: &Caller) -> Result<Vec<Silence>, Refused> {
+/// A team also learns of those that can cover its alerts.
+async fn visible(app: &App, caller: &Caller) -> Result<Vec<Silence>, Refused> {
     let (mut tenants, selector) = (caller.scope()?.tenants, &caller.grant().selector);
     // All tokens can name the tenant of the events, and older releases have accepted silences there.
     tenants.retain(|tenant| caller.grant().has(Right::Admin) || !RESERVED_TENANTS.contains(&tenant.as_str()));
-    let mut all = silences::in_force(&app.policies.table(), Clock::timestamp());
-    all.retain(|silence| {
-        tenants.contains(&silence.tenant)
-            && (selector.is_none() || is_same_selector(silence.selector.as_deref(), selector.as_deref()))
-    });
+    let (groups, mut all) = (app.alerts.ruler.groups(&tenants, selector.as_deref()), Vec::new());
+    for silence in silences::in_force(&app.policies.table(), Clock::timestamp()) {
+        if selector.is_none() || is_same_selector(silence.selector.as_deref(), selector.as_deref()) {
+            all.extend(tenants.contains(&silence.tenant).then_some(silence));
+        } else if silence.selector.is_none() {
+            all.extend(silences::for_team(silence, &groups).await);
+        }
+    }
     Ok(all)
 }
 

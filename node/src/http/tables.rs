@@ -41,7 +41,7 @@ pub(super) async fn read(State(app): State<SharedApp>, caller: Caller, uri: Uri)
 pub(super) async fn save(State(app): State<SharedApp>, caller: Caller, uri: Uri, body: Body) -> Answer {
     caller.writable_tenant()?;
     let (file, params) =
-        (read_form(body, FILE_BYTES_MAX).await?, Params::read_known(&uri, &["name", "shared", "team"])?);
+        (read_form(body, FILE_BYTES_MAX).await?, Params::read_known(&uri, &["name", "shared", "team", "version"])?);
     read_name(params.required("name")?).map_err(Refused::bad_request)?;
     let shared = params.first("shared").map(|_| params.flag("shared")).transpose()?;
     change(app, caller, &params, Edit::Save { file, shared }).await
@@ -50,7 +50,7 @@ pub(super) async fn save(State(app): State<SharedApp>, caller: Caller, uri: Uri,
 /// `DELETE /logmesh/v1/table?name=…&forever=…&team=…`
 pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Answer {
     caller.writable_tenant()?;
-    let params = Params::read_known(&uri, &["name", "forever", "team"])?;
+    let params = Params::read_known(&uri, &["name", "forever", "team", "version"])?;
     change(app, caller, &params, Edit::Remove { forever: params.flag("forever")? }).await
 }
 
@@ -63,8 +63,8 @@ pub(super) async fn undo(State(app): State<SharedApp>, caller: Caller, uri: Uri)
 
 async fn change(app: SharedApp, caller: Caller, params: &Params, edit: Edit) -> Answer {
     let (caller, name) = (caller.for_team(params.first("team"))?, params.required("name")?.to_owned());
-    let request =
-        Request { tenant: caller.tenant()?, name, grant: caller.grant().clone(), author: caller.author(), edit };
+    let (grant, version) = (caller.grant().clone(), params.first("version").map(str::to_owned));
+    let request = Request { tenant: caller.tenant()?, name, grant, author: caller.author(), version, edit };
     uncancelled(async move { Ok(SortedJson(tables::change(&app, request).await?)) }).await
 }
 
@@ -75,7 +75,7 @@ impl From<TableError> for Refused {
             TableError::Query(error) => return error.into(),
             TableError::Unknown => StatusCode::NOT_FOUND,
             TableError::OnlyAdmins => StatusCode::FORBIDDEN,
-            TableError::NothingToUndo => StatusCode::CONFLICT,
+            TableError::NothingToUndo | TableError::Changed | TableError::Foreign => StatusCode::CONFLICT,
             TableError::Refused(_) => StatusCode::BAD_REQUEST,
         };
         Self::new(status, error.to_string())

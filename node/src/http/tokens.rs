@@ -1,6 +1,7 @@
 //! `/logmesh/v1/tokens` creates, lists and revokes tokens. `/logmesh/v1/whoami` shows a client its own rights.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use axum::body::Bytes;
@@ -22,7 +23,14 @@ use crate::app::SharedApp;
 pub(super) async fn whoami(State(app): State<SharedApp>, caller: Caller) -> SortedJson<Identity> {
     let trace_url =
         Some(app.config.own.trace_url.clone()).filter(|url| !url.is_empty() && caller.grant().has(Right::Read));
-    SortedJson(Identity { authenticated: app.auth.requires_tokens(), trace_url, grant: show(caller.grant()) })
+    let (own, authenticated) = (&app.config.own, app.auth.requires_tokens());
+    let shown = |path: &Path| std::path::absolute(path).as_deref().unwrap_or(path).display().to_string();
+    let host = (authenticated && caller.grant().has(Right::Admin)).then(|| tokens::HostAccess {
+        url: app.config.url(),
+        token_file: shown(&own.data.join(logmesh_access::TOKEN_FILE)),
+        cert_file: own.tls.cert.as_deref().map(shown),
+    });
+    SortedJson(Identity { authenticated, trace_url, host, grant: show(caller.grant()) })
 }
 
 /// `GET /logmesh/v1/tokens`

@@ -3,10 +3,11 @@
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_admin::versions::expect;
 use logmesh_admin::views::{Views, check_question, read_parameters};
 use logmesh_api::views::{View, read_name};
-use logmesh_protocol::replica::Replica;
 use logmesh_runtime::clock::{Clock, rfc3339};
+use logmesh_runtime::policies::PolicyTable;
 use logmesh_runtime::policies::slots::id_of;
 
 use super::body;
@@ -14,6 +15,7 @@ use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
+use super::versions::{expected, write};
 use crate::app::SharedApp;
 
 /// `GET /logmesh/v1/views`
@@ -50,7 +52,13 @@ pub(super) async fn save(
     let (saved, level) = (view.clone(), app.mesh.level());
     let checked = app.queries.run_blocking(move || check_question(&saved, level).map(|()| saved)).await?;
     let saved = checked.map_err(Refused::bad_request)?;
-    app.policies.save(app.node, move |table, writer| Views::of(table).put(&saved, writer)).await?;
+    let version = expected(&params);
+    let plan = move |table: &PolicyTable, writer| {
+        let views = Views::of(table);
+        expect(version.as_deref(), views.0.find(&saved.id).map(|(_, known)| &*known.saved))?;
+        Ok(((), vec![views.put(&saved, writer)?]))
+    };
+    write(&app, &caller, plan).await?;
     Ok(SortedJson(view))
 }
 
@@ -61,10 +69,9 @@ pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Ur
     let mut visible = Views::of(&app.policies.table()).visible(&[tenant], caller.grant().selector.as_deref());
     visible.retain(|view| view.id == id);
     let view = visible.pop().ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, "there is no view with this id"))?;
+    expect(params.first("version"), Some(&view.saved))?;
     caller.audit(&params.with("name", &view.name));
-    let rows =
-        move |replica: &Replica, _| Ok::<_, Refused>(Views::of(replica.policies()).0.removals(|id| id == view.id));
-    app.policies.change(rows).await?;
+    write(&app, &caller, move |table, _| Ok(((), Views::of(table).0.removals(|id| id == view.id)))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -48,16 +48,6 @@ impl Port {
         Ok(Self { address, listener: Listener { socket, tls, owners: None }, connections_max })
     }
 
-    /// Returns the address of the page for a browser on this host.
-    pub(super) fn page_address(&self) -> String {
-        let scheme = if self.listener.tls.is_some() { "https" } else { "http" };
-        if self.address.ip().is_unspecified() {
-            format!("{scheme}://localhost:{}/", self.address.port())
-        } else {
-            format!("{scheme}://{}/", self.address)
-        }
-    }
-
     pub(super) fn serve(mut self, app: &SharedApp) -> Serving {
         if matches!(app.auth.tokenless, Tokenless::Users(_)) {
             let explain = |error: &std::io::Error| warn!(%error, "cannot use netlink to find the Unix users of clients, so they may only push; allow AF_NETLINK, or set http.auth to tokens");

@@ -1,12 +1,14 @@
 //! Starts the parts of a node in order, and stops them in the opposite order.
 
+use std::net::SocketAddr;
+
 use futures::FutureExt;
 use logmesh_access::{Auth, Oidc, TokenFiles};
 use logmesh_http::tls::Expiries;
 use logmesh_intake::forwarding::Session;
 use logmesh_intake::listen::{self, Sockets};
 use logmesh_protocol::config::AfterLeave;
-use logmesh_protocol::id::Boot;
+use logmesh_protocol::id::{Boot, NodeId};
 use logmesh_protocol::replica::Replica;
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::clock::Clock;
@@ -103,11 +105,11 @@ pub(super) async fn start(
     let secrets = Secrets::choose(&config, &store, &recovered)?;
     let network = Network::start(&config, identity, boot, &secrets).await?;
     network.gossip.set_contacts(contacts.addresses);
-    if !config.replace.is_empty() && !config.own.seeds.is_empty() && contacts.names.is_empty() {
+    if !config.replace.is_empty() && contacts.names.is_empty() {
         config.replace = replace::resolve(&config, &network.gossip).await.map_err(RunError::Replace)?;
     }
-    info!(%node, http = %port.address, mesh = %network.address, "node started");
-    log_addresses(&port.page_address());
+    config.own.http = port.address;
+    log_addresses(node, &config, network.address);
 
     let settings = shared_settings::recovered(&config.mesh, &changes);
     let seeks_mesh = contacts.names.is_empty() && !config.own.seeds.is_empty();
@@ -140,9 +142,11 @@ pub(super) async fn start(
     Ok(Some(running))
 }
 
-fn log_addresses(page: &str) {
-    info!("to search the logs, open {page}");
-    info!("the manual is at {}{}", page.trim_end_matches('/'), logmesh_api::manual::PATH);
+fn log_addresses(node: NodeId, config: &Config, mesh: SocketAddr) {
+    let url = config.url();
+    info!(%node, http = %config.own.http, %mesh, "node started");
+    info!("to search the logs, open {url}/");
+    info!("the manual is at {url}{}", logmesh_api::manual::PATH);
 }
 
 /// Decides how this start treats an earlier `logmesh leave`. Kubernetes would restart a container that refuses to start.

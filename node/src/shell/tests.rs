@@ -124,5 +124,6 @@ const JOBS: &[&str] = &[
     "summaries",
     "tidy",
     "usage",
+    "versions",
     "watchdog",
 ];

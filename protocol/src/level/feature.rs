@@ -17,6 +17,8 @@ pub enum Feature {
     Questions,
     /// Parsers and `ip()` treat labels and errors as in Loki 4.
     Loki4,
+    /// Views, saved fields and groups of rules have versions, which an erasure must reach.
+    Versions,
 }
 
 impl Feature {
@@ -28,6 +30,7 @@ impl Feature {
             Self::Wildcards => "the search of metadata and escaped text for a word with a star in its middle",
             Self::Questions => "the use of questions and tables",
             Self::Loki4 => "the meaning that this query has in Loki 4",
+            Self::Versions => "the history of views, saved fields and alerts",
         }
     }
 }

@@ -109,7 +109,9 @@ fn readers_with_selectors_see_only_the_present_version_of_what_an_admin_shares()
         }
     }
     admin.try_run("dashboard share all --stop").unwrap();
-    assert!(anna.try_run("dashboard undo all").unwrap_err().contains("only an admin"));
+    let shared = admin.json(&format!("{path}/history"))[1]["version"].take();
+    let restore = format!("dashboard undo all --to {}", shared.as_str().unwrap());
+    assert!(anna.try_run(&restore).unwrap_err().contains("only an admin"));
     assert_eq!(names(&cart), ["own"]);
 }
 

@@ -99,9 +99,13 @@ fn both_sides_of_a_partition_change_tables_and_agree_afterwards() {
         let all = [("left", "left"), ("right", "right"), ("both", "right")];
         eventually(LONG_TIMEOUT, "the later version wins", || all.into_iter().all(has).then_some(()));
     }
+    eventually(LONG_TIMEOUT, "the other is named", || {
+        mesh.client(0).run("table list").contains("both was changed").then_some(())
+    });
     let first = mesh.client(0).json("/logmesh/v1/tables?history=true")[1]["version"].take();
     mesh.client(0).run(&["table", "undo", "both", "--to", first.as_str().unwrap()]);
     assert!(mesh.client(0).output_of("table show both") == Ok(csv("left")));
+    assert!(!mesh.client(0).run("table list").contains("was changed"));
 }
 
 #[test]
@@ -220,7 +224,11 @@ fn a_team_uses_its_own_tables_and_the_present_version_of_shared_ones() {
     assert_eq!(seen(&team), Ok(json!("all")));
     assert!(team.try_run(&["table", "show", "owners", "--at", old.as_str().unwrap()]).is_err());
     assert!(team.run("table history").starts_with("no tables"));
-    assert!(anna.try_run("table undo owners").unwrap_err().contains("only an admin"));
+    assert!(
+        anna.try_run(&format!("table undo owners --to {}", old.as_str().unwrap()))
+            .unwrap_err()
+            .contains("only an admin")
+    );
     save(&team, "owners", owners("own")).unwrap();
     assert_eq!([&anna, &team].map(seen), [Ok(json!("all")), Ok(json!("own"))]);
     assert_eq!([&anna, &rival].map(|it| it.run("table list").lines().count() - 1), [2, 1]);

@@ -34,14 +34,15 @@ fn case(kind: Kind) -> (&'static str, &'static str) {
         Kind::Rule => ("rules add a --drop --regex MARKER", "refused restored rewound undone reported"),
         Kind::RuleMark => ("rule-matched/a", "reported"),
         Kind::RuleReach => ("rule-reach/a", "restored reported"),
-        Kind::RuleGroup => ("alerts add a {app=`MARKER`} --above 0", "refused restored rewound reported"),
+        Kind::RuleGroup => (GROUP, "refused restored rewound undone reported"),
         Kind::Receiver => ("alerts receiver add MARKER --webhook OWN_URL", "refused restored rewound reported"),
         Kind::Silence => ("alerts silence add user=MARKER", "refused restored rewound erased"),
-        Kind::View => ("/logmesh/v1/view name=a&parameters=words%3DMARKER", "restored rewound erased"),
+        Kind::View => (VIEW, "restored rewound undone erased"),
+        Kind::Version => (VIEW, "restored rewound erased"),
         Kind::Dashboard => (DASHBOARD, "refused restored rewound undone erased"),
         Kind::Baseline => ("baseline save a {app=`shop`}!=`MARKER`", "refused restored rewound undone erased"),
         Kind::Table => (TABLE, "refused restored rewound undone erased"),
-        Kind::Field => ("field save a {app=`shop`} MARKER(?P<a>.)", "refused restored rewound reported"),
+        Kind::Field => (FIELD, "refused restored rewound undone reported"),
         Kind::Owner => (OWNER, "refused restored rewound reported"),
         Kind::Assignment => (ASSIGNMENT, "refused restored rewound undone reported"),
         Kind::Eviction => ("retention/evicted/7", "refused restored reported"),
@@ -90,7 +91,11 @@ fn observe(kind: Kind, steps: &str) -> String {
     other.run(&["restore", "--from", &after, "--yes"]);
     let is_restored = rows(&other, kind).contains(MARKER);
     seen.extend(is_restored.then_some("restored"));
-    let own = if kind == Kind::Table { "table undo a" } else { "dashboard undo a" };
+    let own = match kind {
+        Kind::Table => "table undo a",
+        Kind::Dashboard => "dashboard undo a",
+        _ => "versions undo a",
+    };
     let undo = if kind.declared().undo == Undo::Versions { own } else { "undo --yes" };
     let is_undone = other.try_run(undo).is_ok() && rows(&other, kind) != created;
     assert_eq!(is_undone, kind.declared().undo != Undo::Never, "{kind:?}");
@@ -140,4 +145,7 @@ const MARKER: &str = "hunter2zq7xk";
 const ASSIGNMENT: &str = "retention set short --keep 2d; retention assign short --tenant MARKER";
 const DASHBOARD: &str = r#"/logmesh/v1/dashboard {"dashboard":{"name":"a","panels":[{"title":"MARKER","query":"{a=`b`}"}]}}; dashboard remove a"#;
 const TABLE: &str = "/logmesh/v1/table?name=MARKER key; /logmesh/v1/table?name=a key; table remove a";
+const VIEW: &str = r#"/logmesh/v1/view name=b&parameters=words%3DMARKER; /logmesh/v1/view name=a&parameters=a; /logmesh/v1/objects/batch {"remove":true,"objects":[{"key":{"kind":"view","tenant":"default","name":"a"}}]}"#;
+const FIELD: &str = "field save b {app=`shop`} MARKER(?P<b>.); field save a {} (?P<a>.); field remove a";
+const GROUP: &str = "alerts add b {app=`MARKER`} --above 0; alerts add a {app=`b`} --above 0; alerts remove quick a";
 const OWNER: &str = r#"/logmesh/v1/objects/owners {"owner":"MARKER","objects":[{"kind":"rule","name":"a"}]}"#;

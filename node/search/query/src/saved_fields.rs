@@ -22,11 +22,9 @@ impl<'a> SavedFields<'a> {
     pub fn visible(&self, tenants: &[String], selector: Option<&str>) -> Vec<(SavedField, Capture)> {
         let mut newest = Vec::from_iter(self.0.newest().filter(|field| tenants.contains(&field.tenant)));
         newest.sort_by_key(|field| (&field.name, &field.selector));
-        let matchers = |text: &str| parse_stored_selector(text).ok();
-        let granted = newest.first().and_then(|_| matchers(selector.unwrap_or("{}")));
         let read = |field: &SavedField| {
-            let selector = matchers(&field.selector)?;
-            let is_allowed = granted.as_ref()?.matchers.iter().all(|matcher| selector.matchers.contains(matcher));
+            let is_allowed = is_within(&field.selector, selector);
+            let selector = parse_stored_selector(&field.selector).ok()?;
             let capture = Capture { name: field.name.clone(), selector, expression: field.expression.clone() };
             is_allowed.then(|| (field.clone(), capture))
         };
@@ -53,6 +51,15 @@ impl<'a> SavedFields<'a> {
         }
         self.0.put(&field.id, text, writer, |_| false)
     }
+}
+
+/// Tells whether a field for these `streams` has all matchers of the `selector` of a token.
+pub fn is_within(streams: &str, selector: Option<&str>) -> bool {
+    let matchers = |text: &str| parse_stored_selector(text).ok().map(|it| it.matchers);
+    let has_all = |granted: &str| {
+        matchers(granted).zip(matchers(streams)).map(|(all, own)| all.iter().all(|it| own.contains(it)))
+    };
+    selector.is_none_or(|granted| has_all(granted) == Some(true))
 }
 
 const LAYOUT: Layout = Layout { kind: Kind::Field, count: SLOTS, noun: "saved fields" };

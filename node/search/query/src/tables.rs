@@ -55,6 +55,10 @@ pub struct Header {
     pub order: i64,
     /// The version to which an undo leads.
     pub earlier: Option<String>,
+    /// The version that was the present one on its node.
+    pub replaces: Option<String>,
+    /// The user whose change an undo takes back.
+    pub changed_by: Option<String>,
     /// Number of pieces.
     pub pieces: usize,
     /// The [`Sheet::digest`] before any erasure.
@@ -94,6 +98,12 @@ impl<'a> Tables<'a> {
             header.about.incomplete = !pieces.keys().copied().eq(0..header.pieces);
         }
         versions.sort_by_key(|version| Reverse((version.header.order, version.key)));
+        let mut seen = BTreeSet::new();
+        let replaced = BTreeSet::from_iter(versions.iter().filter_map(|version| version.header.replaces.clone()));
+        for Header { about, .. } in versions.iter_mut().map(|version| &mut version.header) {
+            let is_latest = seen.insert((about.tenant.clone(), about.team.clone(), about.name.clone()));
+            about.lost = !is_latest && !replaced.contains(&about.version);
+        }
         Self { versions, orphans: loose.values().flat_map(BTreeMap::values).map(|(key, _)| *key).collect() }
     }
 
@@ -109,7 +119,8 @@ impl<'a> Tables<'a> {
         let mut all = if has_history { Vec::from_iter(owned) } else { self.visible(scope).collect() };
         all.sort_by_key(|version| version.table());
         let show = |version: &Version<'_>| match version.header.about.clone() {
-            about if version.is_owned_by(scope) => about,
+            about if version.is_owned_by(scope) && has_history => about,
+            about if version.is_owned_by(scope) => SavedTable { lost: self.has_overwritten(version), ..about },
             about => SavedTable { team: None, author: None, ..about },
         };
         all.into_iter().map(show).collect()
@@ -121,6 +132,13 @@ impl<'a> Tables<'a> {
         let is_wanted = |about: &SavedTable| about.version == id && about.name == name && !about.removed;
         let found = self.versions.iter().find(|version| is_wanted(&version.header.about) && version.is_owned_by(scope));
         Ok(found.ok_or_else(|| QueryError::invalid("the history of this table has no such version"))?.sheet()?.to_csv())
+    }
+
+    /// Tells whether a version was lost since the one that the present version has replaced.
+    fn has_overwritten(&self, present: &Version<'_>) -> bool {
+        let earlier =
+            self.versions.iter().filter(|it| it.table() == present.table()).skip(1).map(|it| &it.header.about);
+        earlier.take_while(|it| Some(&it.version) != present.header.replaces.as_ref()).any(|it| it.lost)
     }
 
     fn visible(&self, scope: &Scope) -> impl Iterator<Item = &Version<'a>> {

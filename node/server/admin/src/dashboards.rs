@@ -1,33 +1,29 @@
 //! Dashboards, as rows of the policies.
 //!
-//! Each version has a row of its own, so nodes that change a dashboard at the same time overwrite nothing. The latest version
-//! is the present one, and the others are its history. A removal is a version without content.
+//! The latest [version](crate::versions) is the present one, and the others are its history. A removal is a version without content.
 
 mod difference;
-mod surplus;
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use logmesh_access::{Grant, Right};
 use logmesh_api::dashboards::{Dashboard, Save, Saved};
 use logmesh_protocol::policy::PolicyRow;
-use logmesh_runtime::clock::rfc3339;
 use logmesh_runtime::policies::kinds::Kind;
 use logmesh_runtime::policies::slots::{Layout, Writer, id_of};
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
-use serde::{Deserialize, Serialize};
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::{Value, json};
 use thiserror::Error;
 
+use crate::versions::{History, Planned, Space, Undo, Version, VersionError, Versions, merge};
 use crate::views;
 
 /// The dashboards in a table of policies, as one client sees them.
 pub struct Dashboards<'a> {
     table: &'a PolicyTable,
     client: &'a Client,
-    /// The versions of all tenants, the latest first.
-    versions: Vec<Version<'a>>,
+    /// The versions of all tenants.
+    versions: Versions<'a>,
 }
 
 /// The sender of a request.
@@ -48,51 +44,39 @@ pub enum Edit {
     Save(Box<Save>),
     /// Keeps the history, unless the removal is `forever`.
     Remove { id: String, version: Option<String>, forever: bool },
-    /// Brings back the version `to`, or else the one before the last change that is not undone.
-    Undo { id: String, version: Option<String>, to: Option<String> },
+    /// Takes a change back, or restores a version.
+    Undo { id: String, version: Option<String>, undo: Undo },
 }
 
-/// The value of a row.
-#[derive(Clone, Serialize, Deserialize)]
-struct Version<'a> {
-    #[serde(skip)]
-    key: &'a str,
-    about: Saved,
-    /// The time in nanoseconds, but greater than that of all versions that its node knew.
-    order: i64,
-    /// The version to which an undo leads.
-    earlier: Option<String>,
-    /// Stays text, so that a list parses no panels, and an undo keeps the fields of later releases.
-    #[serde(borrow)]
-    content: Option<&'a RawValue>,
+/// What an edit does.
+enum Step {
+    Add(Box<Version>),
+    /// Changes only these rows, and answers with this version.
+    Answer(Box<Saved>, Vec<PolicyRow>),
 }
-
-/// The present version after an edit, and the rows that make it so.
-type Outcome = Result<(Saved, Vec<PolicyRow>), DashboardError>;
 
 /// Returns the present dashboards of all tenants, with their content.
 pub(crate) fn all(table: &PolicyTable) -> Vec<Saved> {
-    let mut seen = BTreeSet::new();
-    let latest = versions(table).into_iter().filter(|version| seen.insert(version.about.id.clone()));
-    latest.filter(|version| !version.about.removed).map(|version| version.whole()).collect()
+    latest(&Versions::of(table, SPACE)).filter(|version| !version.about.removed).map(whole).collect()
 }
 
-fn versions<'a>(table: &'a PolicyTable) -> Vec<Version<'a>> {
-    let slots = LAYOUT.read(table, |text| serde_json::from_str(text).ok(), |version: &Version<'a>| &version.about.id);
-    let mut versions = Vec::from_iter(slots.rows.into_iter().map(|(key, version)| Version { key, ..version }));
-    versions.sort_by_key(|version| Reverse((version.order, version.key)));
-    versions
+/// Returns the rows that settle the first fork. The later side wins.
+pub(crate) fn settled(table: &PolicyTable, writer: Writer) -> Option<Vec<PolicyRow>> {
+    let mut versions = Versions::of(table, SPACE);
+    let next = versions.forked().find_map(|history| history.settle(history.0[0], &checked))?;
+    versions.add(described(next), writer).ok()?;
+    Some(versions.into_rows())
 }
 
 impl<'a> Dashboards<'a> {
     /// Reads the versions.
     pub fn of(table: &'a PolicyTable, client: &'a Client) -> Self {
-        Self { table, client, versions: versions(table) }
+        Self { table, client, versions: Versions::of(table, SPACE) }
     }
 
     /// Returns the dashboards that exist, or the removed ones, in the order of their names.
     pub fn list(&self, removed: bool) -> Vec<Saved> {
-        let wanted = self.latest().filter(|one| one.about.removed == removed && self.client.sees(&one.about));
+        let wanted = latest(&self.versions).filter(|one| one.about.removed == removed && self.client.sees(&one.about));
         let mut all = Vec::from_iter(wanted.map(|version| self.client.show(version.about.clone())));
         all.sort_by_cached_key(|saved| (saved.name.to_lowercase(), saved.id.clone()));
         all
@@ -102,99 +86,80 @@ impl<'a> Dashboards<'a> {
     pub fn read(&self, id: &str, version: Option<&str>) -> Result<Saved, DashboardError> {
         let history = self.visible(id)?;
         let found = match version {
-            Some(version) => find(&history, version)?,
-            None if history[0].about.removed => return Err(DashboardError::Removed),
-            None => history[0],
+            Some(version) => history.find(version)?,
+            None if history.0[0].about.removed => return Err(DashboardError::Removed),
+            None => history.0[0],
         };
-        Ok(self.client.show(found.whole()))
+        Ok(self.client.show(whole(found)))
     }
 
     /// Returns the versions of a dashboard, the latest first.
     pub fn history(&self, id: &str) -> Result<Vec<Saved>, DashboardError> {
-        Ok(self.visible(id)?.into_iter().map(|version| self.client.show(version.about.clone())).collect())
+        Ok(self.visible(id)?.0.into_iter().map(|version| self.client.show(version.about.clone())).collect())
     }
 
-    /// Plans an edit.
-    pub fn edit(&self, edit: &Edit, writer: Writer) -> Outcome {
-        let (saved, rows) = match edit {
-            Edit::Save(save) => self.save(save, writer),
-            Edit::Remove { id, version, forever } => {
-                self.remove(self.editable(id, version.as_deref())?, *forever, writer)
+    /// Plans an edit, and returns the version that is then the present one.
+    pub fn edit(mut self, edit: &Edit, writer: Writer) -> Planned<Saved, DashboardError> {
+        let step = match edit {
+            Edit::Save(save) => self.save(save)?,
+            Edit::Remove { id, version, forever } => self.remove(&self.unchanged(id, version.as_deref())?, *forever)?,
+            Edit::Undo { id, version, undo } => {
+                let history = self.unchanged(id, version.as_deref())?;
+                let next = history.undo(history.0[0], (self.client.author.as_ref(), undo), &checked)?;
+                next.map_or_else(|| Step::keep(history.0[0]), |next| Step::Add(next.into()))
             }
-            Edit::Undo { id, version, to } => self.undo(&self.editable(id, version.as_deref())?, to.as_deref(), writer),
-        }?;
-        Ok((self.client.show(saved), rows))
-    }
-
-    fn save(&self, Save { dashboard, id, version }: &Save, writer: Writer) -> Outcome {
-        let new = Saved { name: dashboard.name.clone(), ..self.client.new_dashboard() };
-        let id = id.as_ref().or_else(|| self.namesake(&new).map(|version| &version.about.id));
-        let present = id.map(|id| self.editable(id, version.as_deref()).map(|history| history[0])).transpose()?;
-        if present.is_none() && version.as_ref().is_some_and(|version| !version.is_empty()) {
-            return Err(DashboardError::Unknown);
-        }
-        let before = present.and_then(Version::dashboard);
-        if let Some(present) = present.filter(|_| before.as_ref() == Some(dashboard)) {
-            return Ok((present.whole(), Vec::new()));
-        }
-        let about = Saved {
-            name: dashboard.name.clone(),
-            change: difference::describe(before.as_ref(), dashboard),
-            panels: dashboard.panels.len(),
-            shared: dashboard.shared,
-            ..present.map_or_else(|| Saved { id: self.free_id(&new), ..new.clone() }, |present| present.about.clone())
         };
-        let content = to_raw_value(dashboard).expect("all maps have text as keys");
-        self.add(Version::after(present, about, Some(&content)), writer)
-    }
-
-    fn remove(&self, history: Vec<&Version<'a>>, forever: bool, writer: Writer) -> Outcome {
-        let present = history[0];
-        let about = Saved { change: "removed".to_owned(), panels: 0, shared: false, ..present.about.clone() };
-        match forever {
-            true => Ok((
-                Saved { removed: true, ..about },
-                history.iter().filter_map(|it| self.table.remove(it.key)).collect(),
-            )),
-            false if present.about.removed => Err(DashboardError::Removed),
-            false => self.add(Version::after(Some(present), about, None), writer),
-        }
-    }
-
-    fn undo(&self, history: &[&Version<'a>], to: Option<&str>, writer: Writer) -> Outcome {
-        let earlier = || find(history, history[0].earlier.as_deref()?).ok();
-        let old = to.map_or_else(|| earlier().ok_or(DashboardError::NothingToUndo), |to| find(history, to))?;
-        let about = Saved { change: format!("went back to version {}", old.about.version), ..old.about.clone() };
-        let mut next = Version::after(Some(history[0]), about, old.content);
-        if to.is_none() {
-            next.earlier.clone_from(&old.earlier);
-        }
-        self.add(next, writer)
-    }
-
-    /// Writes a result of [`Version::after`], and forgets old versions.
-    fn add(&self, mut next: Version<'_>, writer @ Writer { position, now, .. }: Writer) -> Outcome {
+        let mut next = match step {
+            Step::Add(next) => described(*next),
+            Step::Answer(saved, rows) => return Ok((self.client.show(*saved), rows)),
+        };
+        next.about.author.clone_from(&self.client.author);
         if !next.about.removed {
             self.admit(&next)?;
         }
-        next.order = next.order.max(now.as_nanos());
-        let number = next.about.version.split('-').next().and_then(|number| number.parse::<u64>().ok()).unwrap_or(0);
-        // Two nodes can give the same number to different versions.
-        let mark = blake3::hash(format!("{} {position}", next.order).as_bytes()).to_hex();
-        next.about.version = format!("{}-{}", number.saturating_add(1), &mark[..MARK_DIGITS]);
-        (next.about.author, next.about.saved) = (self.client.author.clone(), rfc3339(now));
-        let key =
-            LAYOUT.free_key(&mark, writer, |key| self.table.get(key).is_none()).ok_or(DashboardError::MeshFull)?;
-        let text = serde_json::to_string(&next).expect("all maps have text as keys");
-        let row = self.table.put(&key, text, None, now).map_err(PolicyError::from)?;
-        let forgotten = surplus::keys(&self.versions, &next).into_iter().filter_map(|key| self.table.remove(key));
-        Ok((next.whole(), [row].into_iter().chain(forgotten).collect()))
+        let saved = self.client.show(whole(self.versions.add(next, writer)?));
+        Ok((saved, self.versions.into_rows()))
+    }
+
+    fn save(&self, save @ Save { dashboard, id, version, .. }: &Save) -> Result<Step, DashboardError> {
+        let new = Saved { name: dashboard.name.clone(), ..self.client.new_dashboard() };
+        let id = id.as_ref().or_else(|| self.namesake(&new).map(|version| &version.about.id));
+        let history = id.map_or(Ok(History(Vec::new())), |id| self.editable(id))?;
+        let present = history.0.first().copied();
+        let before = present.and_then(content_of);
+        let dashboard = match version.as_deref() {
+            Some("") if before.as_ref().is_some_and(|before| before != dashboard) => {
+                return Err(DashboardError::NameTaken);
+            }
+            None | Some("") => dashboard.clone(),
+            Some(version) => rebased(&history, version, save)?,
+        };
+        if let Some(present) = present.filter(|_| before.as_ref() == Some(&dashboard)) {
+            return Ok(Step::keep(present));
+        }
+        let about = present.map_or_else(|| Saved { id: self.free_id(&new), ..new.clone() }, |it| it.about.clone());
+        let about = Saved { change: difference::describe(before.as_ref(), &dashboard), ..about };
+        Ok(Step::Add(history.after(present, about, &json!(dashboard)).into()))
+    }
+
+    fn remove(&self, history: &History<'_>, forever: bool) -> Result<Step, DashboardError> {
+        let present = history.0[0];
+        let removal =
+            history.after(Some(present), Saved { change: "removed".into(), ..present.about.clone() }, &Value::Null);
+        match forever {
+            true => {
+                let rows = history.0.iter().filter_map(|it| self.table.remove(&it.key)).collect();
+                Ok(Step::Answer(Saved { saved: present.about.saved.clone(), ..described(removal).about }.into(), rows))
+            }
+            false if present.about.removed => Err(DashboardError::Removed),
+            false => Ok(Step::Add(removal.into())),
+        }
     }
 
     /// Refuses a version that the client may not write, or that exceeds a limit. A dashboard can always shrink.
-    fn admit(&self, next: &Version<'_>) -> Result<(), DashboardError> {
+    fn admit(&self, next: &Version) -> Result<(), DashboardError> {
         let (own, others): (Vec<_>, Vec<_>) =
-            self.latest().filter(|it| !it.about.removed).partition(|it| it.about.id == next.about.id);
+            latest(&self.versions).filter(|it| !it.about.removed).partition(|it| it.about.id == next.about.id);
         let alike = Vec::from_iter(others.iter().filter(|other| is_alike(&other.about, &next.about)));
         let is_renamed = own.iter().all(|own| own.about.name != next.about.name);
         let grows = own.iter().all(|own| own.size_bytes() < next.size_bytes());
@@ -214,47 +179,38 @@ impl<'a> Dashboards<'a> {
         }
     }
 
-    /// Returns the latest version of each dashboard of all tenants.
-    fn latest(&self) -> impl Iterator<Item = &Version<'a>> {
-        let mut seen = BTreeSet::new();
-        self.versions.iter().filter(move |version| seen.insert(&version.about.id))
-    }
-
     /// Returns at least one version. Sharing shows only the present one, because others can have what an admin has taken out.
-    fn visible(&self, id: &str) -> Result<Vec<&Version<'a>>, DashboardError> {
-        let mut history = Vec::from_iter(self.versions.iter().filter(|version| version.about.id == id));
-        let present = history.first().filter(|it| self.client.sees(&it.about)).ok_or(DashboardError::Unknown)?;
+    fn visible(&self, id: &str) -> Result<History<'_>, DashboardError> {
+        let mut history = self.versions.history(id);
+        let present = history.0.first().filter(|it| self.client.sees(&it.about)).ok_or(DashboardError::Unknown)?;
         if !self.client.owns(&present.about) {
-            history.truncate(1);
+            history.0.truncate(1);
         }
         Ok(history)
     }
 
-    /// Like [`Dashboards::visible`], for a change that is based on the version `expected`.
-    fn editable(&self, id: &str, expected: Option<&str>) -> Result<Vec<&Version<'a>>, DashboardError> {
-        let history = self.visible(id)?;
-        let present = &history[0].about;
-        match expected {
-            _ if !self.client.may_change(present) => Err(DashboardError::OnlyAdmins),
-            Some("") if !present.removed => Err(DashboardError::NameTaken),
-            Some(expected) if !expected.is_empty() && expected != present.version => {
-                let author = present.author.as_ref().map(|author| format!(" by {author}")).unwrap_or_default();
-                Err(DashboardError::Changed(format!("{}{author} ({})", present.version, present.change)))
-            }
-            _ => Ok(history),
-        }
+    /// Like [`Dashboards::visible`], for a change.
+    fn editable(&self, id: &str) -> Result<History<'_>, DashboardError> {
+        Some(self.visible(id)?).filter(|it| self.client.may_change(&it.0[0].about)).ok_or(DashboardError::OnlyAdmins)
+    }
+
+    /// Like [`Dashboards::editable`], for a change that is right only for the version `expected`.
+    fn unchanged(&self, id: &str, expected: Option<&str>) -> Result<History<'_>, DashboardError> {
+        let history = self.editable(id)?;
+        let present = &history.0[0].about;
+        if expected.is_none_or(|it| it == present.version) { Ok(history) } else { Err(changed(present)) }
     }
 
     /// Returns the dashboard with the same name, or else a removed one.
-    fn namesake(&self, new: &Saved) -> Option<&Version<'a>> {
-        let named = self.latest().filter(|other| is_alike(&other.about, new) && other.about.name == new.name);
+    fn namesake(&self, new: &Saved) -> Option<&Version> {
+        let named = latest(&self.versions).filter(|other| is_alike(&other.about, new) && other.about.name == new.name);
         named.min_by_key(|other| other.about.removed)
     }
 
     /// The id follows from the name, so that nodes which create the same dashboard agree. A renamed one can have it already.
     fn free_id(&self, Saved { tenant, selector, name, .. }: &Saved) -> String {
         let mut ids = (0_u64..).map(|attempt| id_of(tenant, selector.as_deref(), &format!("{name}\n{attempt}")));
-        ids.find(|id| self.versions.iter().all(|version| version.about.id != *id)).expect("the table is finite")
+        ids.find(|id| self.versions.all.iter().all(|version| version.about.id != *id)).expect("the table is finite")
     }
 }
 
@@ -276,7 +232,7 @@ impl Client {
     fn show(&self, saved: Saved) -> Saved {
         match self.owns(&saved) {
             true => Saved { editable: self.may_change(&saved), ..saved },
-            false => Saved { selector: None, author: None, change: String::new(), ..saved },
+            false => Saved { selector: None, author: None, change: String::new(), lost: Vec::new(), ..saved },
         }
     }
 
@@ -286,29 +242,56 @@ impl Client {
     }
 }
 
-impl<'a> Version<'a> {
-    /// Returns the successor of `present`, still with the id of that version.
-    fn after(present: Option<&Version<'_>>, about: Saved, content: Option<&'a RawValue>) -> Self {
-        let earlier = present.map(|present| present.about.version.clone());
-        let about = Saved { version: earlier.clone().unwrap_or_default(), removed: content.is_none(), ..about };
-        Self { key: "", about, order: present.map_or(0, |present| present.order.saturating_add(1)), earlier, content }
-    }
-
-    fn dashboard(&self) -> Option<Dashboard> {
-        serde_json::from_str(self.content?.get()).ok()
-    }
-
-    fn whole(&self) -> Saved {
-        Saved { dashboard: self.dashboard(), ..self.about.clone() }
-    }
-
-    fn size_bytes(&self) -> usize {
-        ABOUT_BYTES + self.about.selector.as_ref().map_or(0, String::len) + self.content.map_or(0, |it| it.get().len())
+impl Step {
+    fn keep(present: &Version) -> Self {
+        Self::Answer(whole(present).into(), Vec::new())
     }
 }
 
-fn find<'v, 'a>(history: &[&'v Version<'a>], version: &str) -> Result<&'v Version<'a>, DashboardError> {
-    history.iter().copied().find(|it| it.about.version == version).ok_or(DashboardError::UnknownVersion)
+/// Returns the present content with the changes that a request has made to `version`.
+fn rebased(
+    history: &History<'_>,
+    version: &str,
+    Save { dashboard, base, force, .. }: &Save,
+) -> Result<Dashboard, DashboardError> {
+    let (present, own) = (history.0.first().ok_or(DashboardError::Unknown)?, json!(dashboard));
+    let base = base.as_ref().map(|base| json!(base)).or_else(|| Some(history.find(version).ok()?.value()));
+    let (merged, has_conflict) = base.map_or((own.clone(), true), |base| merge(&base, &own, &present.value()));
+    let merged = if merged == own { Some(merged) } else { checked(merged) };
+    let merged = merged.and_then(|it| serde_json::from_value(it).ok()).filter(|_| *force || !has_conflict);
+    merged.or(force.then(|| dashboard.clone())).ok_or_else(|| changed(&present.about))
+}
+
+fn changed(present: &Saved) -> DashboardError {
+    let author = present.author.as_ref().map(|author| format!(" by {author}")).unwrap_or_default();
+    DashboardError::Changed(format!("{}{author} ({})", present.version, present.change))
+}
+
+/// Returns the latest version of each dashboard of all tenants.
+fn latest<'v>(versions: &'v Versions<'_>) -> impl Iterator<Item = &'v Version> {
+    let mut seen = BTreeSet::new();
+    versions.all.iter().filter(move |version| seen.insert(&version.about.id))
+}
+
+/// Gives a version the name, the size and the readers of its content.
+fn described(mut version: Version) -> Version {
+    let (content, about) = (content_of(&version), &mut version.about);
+    (about.panels, about.shared) = content.as_ref().map_or((0, false), |it| (it.panels.len(), it.shared));
+    about.name = content.map_or_else(|| about.name.clone(), |it| it.name);
+    version
+}
+
+fn checked(content: Value) -> Option<Value> {
+    let dashboard = serde_json::from_value::<Option<Dashboard>>(content).ok()?;
+    dashboard.map(Dashboard::checked).transpose().ok().map(|it| json!(it))
+}
+
+fn content_of(version: &Version) -> Option<Dashboard> {
+    serde_json::from_value(version.value()).ok()
+}
+
+fn whole(version: &Version) -> Saved {
+    Saved { dashboard: content_of(version), ..version.about.clone() }
 }
 
 fn is_alike(one: &Saved, other: &Saved) -> bool {
@@ -323,31 +306,29 @@ pub enum DashboardError {
     Unknown,
     #[error("this dashboard was removed; an undo brings it back")]
     Removed,
-    #[error("the history of this dashboard has no such version")]
-    UnknownVersion,
     #[error("only an admin can share a dashboard, or change a shared one")]
     OnlyAdmins,
-    #[error("the dashboard has changed meanwhile, to version {0}; load it again, and repeat your change")]
+    #[error("the dashboard has changed meanwhile, to version {0}, and your change does not fit that")]
     Changed(String),
     #[error("another dashboard has this name")]
     NameTaken,
-    #[error("the history of this dashboard has no earlier version")]
-    NothingToUndo,
     #[error("this tenant or team has its maximum of {TENANT_DASHBOARDS_MAX} dashboards or {} MiB; remove one", TENANT_BYTES_MAX >> 20)]
     TenantFull,
     #[error("the mesh has its maximum of dashboards ({DASHBOARDS_MAX} or {} MiB); remove one", PRESENT_BYTES_MAX >> 20)]
     MeshFull,
     #[error(transparent)]
+    Version(#[from] VersionError),
+    #[error(transparent)]
     Policy(#[from] PolicyError),
 }
 
-const LAYOUT: Layout = Layout { kind: Kind::Dashboard, count: SLOTS, noun: "dashboards" };
-/// The number of keys: an eighth of the rows that the policies can have.
-const SLOTS: usize = 4096;
-/// Maximum versions of all dashboards. The other slots stay free, so that each node finds one of its own.
-const ROWS_MAX: usize = 3072;
-/// Maximum size of all versions: a tenth of the bytes that the policies can have.
-const BYTES_MAX: usize = 8 << 20;
+/// An eighth of the rows that the policies can have, and a tenth of their bytes.
+pub(crate) const SPACE: Space = Space {
+    layout: Layout { kind: Kind::Dashboard, count: 4096, noun: "dashboards" },
+    rows_max: 3072,
+    bytes_max: 8 << 20,
+    keeps_latest: true,
+};
 /// Maximum dashboards of all tenants. The other rows are left to the histories.
 const DASHBOARDS_MAX: usize = 2000;
 /// Maximum size of the present versions. The other bytes are left to the histories.
@@ -356,12 +337,6 @@ const PRESENT_BYTES_MAX: usize = 6 << 20;
 const TENANT_DASHBOARDS_MAX: usize = 200;
 /// Maximum size of their present versions, so that one token cannot fill the mesh. Admins can exceed it.
 const TENANT_BYTES_MAX: usize = 1 << 20;
-/// Maximum versions of a dashboard.
-const VERSIONS_MAX: usize = 20;
-/// The usual size of a row besides its content and its selector.
-const ABOUT_BYTES: usize = 512;
-/// The digits after the number in the id of a version.
-const MARK_DIGITS: usize = 4;
 
 #[cfg(test)]
 mod tests {
@@ -374,7 +349,7 @@ mod tests {
 
     fn save(name: &str, description: &str) -> Edit {
         let dashboard = Dashboard { name: name.into(), description: description.into(), ..Dashboard::default() };
-        Edit::Save(Box::new(Save { dashboard, id: None, version: None }))
+        Edit::Save(Box::new(Save { dashboard, ..Save::default() }))
     }
 
     fn apply(table: &mut PolicyTable, edit: &Edit, position: usize, nanos: i64) -> Result<Saved, DashboardError> {
@@ -382,24 +357,6 @@ mod tests {
         let (saved, rows) = Dashboards::of(table, &admin("t")).edit(edit, writer)?;
         table.merge(rows);
         Ok(saved)
-    }
-
-    #[test]
-    fn the_later_side_of_a_partition_wins_and_the_other_stays_in_the_history() {
-        let mut one = PolicyTable::default();
-        let id = apply(&mut one, &save("a", "first"), 0, 10).unwrap().id;
-        let mut other = one.clone();
-        apply(&mut one, &save("a", "left"), 0, 20).unwrap();
-        apply(&mut other, &save("a", "right"), 1, 30).unwrap();
-        one.merge(other.rows().cloned());
-        apply(&mut one, &save("a", "wrong clock"), 0, 5).unwrap();
-        let client = admin("t");
-        let all = Dashboards::of(&one, &client);
-        let text = |saved: &Saved| all.read(&id, Some(&saved.version)).unwrap().dashboard.unwrap().description;
-        assert_eq!(
-            Vec::from_iter(all.history(&id).unwrap().iter().map(text)),
-            ["wrong clock", "right", "left", "first"]
-        );
     }
 
     #[test]
@@ -414,6 +371,8 @@ mod tests {
         }
         let client = admin("t");
         assert_eq!([false, true].map(|removed| Dashboards::of(table, &client).list(removed).len()), [101, 0]);
-        assert!(table.with_prefix(Kind::Dashboard.prefix()).map(|(_, text)| text.len()).sum::<usize>() <= BYTES_MAX);
+        assert!(
+            table.with_prefix(Kind::Dashboard.prefix()).map(|(_, text)| text.len()).sum::<usize>() <= SPACE.bytes_max
+        );
     }
 }

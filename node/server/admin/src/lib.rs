@@ -12,6 +12,7 @@ pub mod rules;
 mod services;
 pub mod tables;
 pub mod transfer;
+pub mod versions;
 pub mod views;
 
 pub use services::{Services, transfers};

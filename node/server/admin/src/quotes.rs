@@ -70,5 +70,5 @@ fn blank_within(texts: &Texts, value: &mut Value) -> bool {
 
 fn is_in_change(texts: &Texts, json: &str) -> bool {
     let change = serde_json::from_str::<Value>(json).unwrap_or_default();
-    ["subject", "before", "after"].iter().any(|field| texts.are_in(change[field].to_string()))
+    ["subject", "before", "after", "about", "content"].iter().any(|field| texts.are_in(change[field].to_string()))
 }

@@ -33,6 +33,8 @@ pub struct Request {
     pub name: String,
     pub grant: Arc<Grant>,
     pub author: Option<String>,
+    /// The version that must be the present one.
+    pub version: Option<String>,
     pub edit: Edit,
 }
 
@@ -43,7 +45,7 @@ pub enum Edit {
     Save { file: Bytes, shared: Option<bool> },
     /// Keeps the history, unless the removal is `forever`.
     Remove { forever: bool },
-    /// Brings back the version `to`, or else the one before the last change that is not undone.
+    /// Brings back the version `to`, or else the one before the last change that is not undone, which must be the client's.
     Undo { to: Option<String> },
 }
 
@@ -100,7 +102,12 @@ impl Request {
         let latest = history.first().map(|version| &version.header);
         let (was_shared, exists) = latest.map_or((false, false), |it| (it.about.shared, !it.about.removed));
         let earlier = latest.map(|latest| latest.about.version.clone());
+        if self.version.is_some() && self.version != earlier {
+            return Err(TableError::Changed);
+        }
+        let is_foreign = exists && latest.is_some_and(|latest| latest.changed_by != self.author);
         let (mut next, packed) = match &self.edit {
+            Edit::Undo { to: None } if is_foreign => return Err(TableError::Foreign),
             Edit::Save { file, shared } => {
                 let read = decode(file).map_err(|error| error.to_string()).and_then(|csv| Sheet::read(&csv));
                 let (sheet, notes) = read.map_err(|why| TableError::Refused(format!("the file is refused: {why}")))?;
@@ -142,7 +149,8 @@ impl Request {
             (Edit::Save { .. }, Some(same)) if is_same(same) => {
                 let mut others = Tables::of(table);
                 others.versions.retain(|version| version.key != same.key);
-                next.earlier = same.header.earlier.clone();
+                let Header { earlier, replaces, changed_by, .. } = same.header.clone();
+                next = Header { earlier, replaces, changed_by, ..next };
                 let (saved, rows) = add(table, &others, next, &packed, writer)?;
                 Ok((saved, [rows, tombstones(table, [same])].concat()))
             }
@@ -154,13 +162,17 @@ impl Request {
     /// Gives a version its identity and its size.
     fn complete(&self, next: &mut Header, latest: Option<&Header>, packed: &[String], writer: Writer) {
         next.order = latest.map_or(0, |latest| latest.order.saturating_add(1)).max(writer.now.as_nanos());
-        next.pieces = packed.len();
+        (next.pieces, next.replaces) = (packed.len(), latest.map(|latest| latest.about.version.clone()));
+        if !matches!(self.edit, Edit::Undo { to: None }) {
+            next.changed_by.clone_from(&self.author);
+        }
         next.about = SavedTable {
             name: self.name.clone(),
             tenant: self.tenant.clone(),
             team: self.grant.selector.clone(),
             version: format!("{:012x}", rand::random::<u64>() >> 16),
             saved: rfc3339(writer.now),
+            lost: false,
             author: self.author.clone(),
             bytes: packed.iter().map(|piece| piece.len().max(PIECE_BYTES_MIN)).sum::<usize>().max(PIECE_BYTES_MIN),
             ..next.about.clone()
@@ -261,6 +273,12 @@ pub enum TableError {
     OnlyAdmins,
     #[error("the history has no version to go back to; see `logmesh table history`")]
     NothingToUndo,
+    #[error("someone has changed the table meanwhile; see `logmesh table history`")]
+    Changed,
+    #[error(
+        "the last change is that of another user; to take it back, add --to with a version of `logmesh table history`"
+    )]
+    Foreign,
     #[error(transparent)]
     Query(#[from] QueryError),
     #[error(transparent)]

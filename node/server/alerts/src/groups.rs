@@ -18,6 +18,7 @@ use serde_json::json;
 use super::alert::GroupKey;
 use super::rule::kept::KEEP;
 use super::rule::source;
+use super::silences;
 
 /// A group and its place.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,8 +93,26 @@ impl StoredGroup {
         self.selector.is_none() || lineage.map_or(self.incarnation.is_none(), |lineage| lineage == self.lineage())
     }
 
+    /// Returns the row of the group, and then those that let silences follow its renamed rules. In an edit, a rule that keeps
+    /// its position is the same. Otherwise, it must also keep its query.
+    pub fn rows(&self, table: &PolicyTable, writer: Writer, is_edit: bool) -> Result<Vec<PolicyRow>, PolicyError> {
+        let (slots, mut rows) = (slots(table), vec![self.put(table, writer)?]);
+        let known = slots.find(&self.id()).and_then(|(_, row)| serde_json::from_str::<Self>(row.json).ok());
+        let Some(known) = known.filter(|known| known.selector == self.selector) else { return Ok(rows) };
+        let has = |group: &Self, name: &str| group.spec.rules.iter().any(|rule| rule.name() == name);
+        let renamed = known.spec.rules.iter().zip(&self.spec.rules).filter(|(old, new)| {
+            let is_same = is_edit || (old.expr == new.expr && old.source == new.source);
+            is_same && !has(self, old.name()) && !has(&known, new.name())
+        });
+        let renamed = Vec::from_iter(renamed.filter_map(|(old, new)| old.alert.as_deref().zip(new.alert.as_deref())));
+        if !renamed.is_empty() {
+            rows.extend(silences::following(table, self, &renamed, writer)?);
+        }
+        Ok(rows)
+    }
+
     /// Returns the row that adds the group, or that replaces the one with the same id.
-    pub fn put(&self, table: &PolicyTable, writer: Writer) -> Result<PolicyRow, PolicyError> {
+    pub(crate) fn put(&self, table: &PolicyTable, writer: Writer) -> Result<PolicyRow, PolicyError> {
         let (id, owner) = (self.id(), id_of(&self.tenant, self.selector.as_deref(), ""));
         let json = serde_json::to_string(self).expect("plain fields can be written as JSON");
         let slots = slots(table);
@@ -143,17 +162,23 @@ pub fn all(table: &PolicyTable) -> Vec<StoredGroup> {
     rows(table).iter().filter_map(|row| serde_json::from_str(row.json).ok()).collect()
 }
 
+/// Returns the group in the value of a row.
+pub fn parse(text: &str) -> Option<StoredGroup> {
+    serde_json::from_str(row_of(text)?.json).ok()
+}
+
 /// Returns the newest row of each group.
 pub(super) fn rows(table: &PolicyTable) -> Vec<Row<'_>> {
     slots(table).newest().copied().collect()
 }
 
-fn slots<'a>(table: &'a PolicyTable) -> Slots<'a, Row<'a>> {
-    let parse = |text: &'a str| {
-        let mut fields = text.strip_prefix("1 ")?.splitn(3, ' ');
-        Some(Row { id: fields.next()?, owner: fields.next()?, json: fields.next()? })
-    };
-    let mut slots = LAYOUT.read(table, parse, |row| row.id);
+fn row_of(text: &str) -> Option<Row<'_>> {
+    let mut fields = text.strip_prefix("1 ")?.splitn(3, ' ');
+    Some(Row { id: fields.next()?, owner: fields.next()?, json: fields.next()? })
+}
+
+fn slots(table: &PolicyTable) -> Slots<'_, Row<'_>> {
+    let mut slots = LAYOUT.read(table, row_of, |row| row.id);
     // All releases prefer the last key among equal versions.
     slots.rows.sort_by_cached_key(|(key, _)| Reverse((table.row(key).map(|row| row.version), *key)));
     slots

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use logmesh_logql::{ParseError, RegexAllowance, StreamMatcher, parse_selector};
+use logmesh_logql::{MatchOp, Matcher, ParseError, RegexAllowance, StreamMatcher, parse_selector};
 
 use super::alert::Pairs;
 
@@ -48,6 +48,24 @@ impl Matchers {
     pub(crate) fn decide<'a>(&self, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<bool> {
         self.0.decide(value_of)
     }
+
+    /// Returns whether the matchers for the name of an alert hold.
+    pub(crate) fn allows_name(&self, name: &str) -> bool {
+        self.decide(|label| (label == NAME).then_some(name)) != Some(false)
+    }
+
+    /// Returns the matchers as text, with exactly this name in place of those for the name.
+    pub(crate) fn with_name(&self, name: &str) -> String {
+        let mut selector = self.0.selector().clone();
+        selector.matchers.retain(|matcher| matcher.name != NAME);
+        selector.matchers.insert(0, Matcher { name: NAME.to_owned(), op: MatchOp::Equal, value: name.to_owned() });
+        selector.to_string()
+    }
+
+    /// Returns whether only alerts with this name can match.
+    pub(crate) fn requires_name(&self, name: &str) -> bool {
+        self.0.selector().matchers.iter().any(|it| it.name == NAME && it.op == MatchOp::Equal && it.value == name)
+    }
 }
 
 impl fmt::Display for Matchers {
@@ -67,6 +85,7 @@ fn quote(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
+const NAME: &str = "alertname";
 /// Maximum cost of the regular expressions of new matchers.
 const REGEXES_COST_MAX: usize = 1 << 20;
 const ADVICE: &str = r#"write matchers like {alertname="HighErrors", host=~"web.*"}"#;

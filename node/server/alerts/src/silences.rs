@@ -1,6 +1,7 @@
 //! Silences, as rows of the policies. Like views, they use a fixed set of keys, so they cannot take the space of tokens.
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,13 +9,15 @@ use logmesh_api::alerts::silences::{NewSilence, Silence};
 use logmesh_logql::{is_same_selector, parse_timestamp};
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::time::Timestamp;
-use logmesh_runtime::clock::rfc3339;
+use logmesh_runtime::clock::{Clock, rfc3339};
 use logmesh_runtime::policies::kinds::Kind;
 use logmesh_runtime::policies::slots::{Layout, Slots, Writer, id_of};
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
 use logmesh_settings::config::{parse_duration, show_duration};
+use serde_json::json;
 
 use super::alert::{Notice, Pairs};
+use super::groups::{self, StoredGroup};
 use super::matchers::Matchers;
 use super::rule::Rule;
 use super::ruler::Loaded;
@@ -70,23 +73,71 @@ pub fn define(new: &NewSilence, owner: Silence, now: Timestamp) -> Result<Silenc
     if duration.is_zero() || duration > DURATION_MAX {
         return Err(invalid("duration", format!("it must be above 0 and at most {}", show_duration(DURATION_MAX))));
     }
-    // The mesh has no name, and its silences must not replace those of other clients.
-    let name = format!("{} {matchers}", owner.covers_mesh);
-    let id = id_of(&owner.tenant, owner.selector.as_deref(), &name)[..ID_DIGITS].to_owned();
-    let until = rfc3339(now.saturating_add(duration));
+    let (id, until) = (id_for(&owner, &matchers), rfc3339(now.saturating_add(duration)));
     Ok(Silence { id, matchers, until, comment: new.comment.trim().to_owned(), ..owner })
 }
 
-/// Returns whether a silence can match an alert of these groups.
-pub async fn may_match(silence: &Silence, groups: &[Arc<Loaded>]) -> bool {
-    let Ok(matchers) = Matchers::parse(&silence.matchers) else { return false };
-    let may_match = |rule: &Rule| rule.is_alert && rule.decide(&silence.tenant, &matchers) != Some(false);
-    for group in groups {
-        if group.compiled().await.ok().is_none_or(|group| group.rules.iter().any(may_match)) {
-            return true;
+/// Returns the names of the rules in these groups whose alerts a silence can match.
+pub async fn matched_rules(silence: &Silence, groups: &[Arc<Loaded>]) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    let Ok(matchers) = Matchers::parse(&silence.matchers) else { return names };
+    let may_match = |rule: &&Rule| rule.is_alert && rule.decide(&silence.tenant, &matchers) != Some(false);
+    for group in groups.iter().filter(|group| group.stored.tenant == silence.tenant) {
+        match group.compiled().await {
+            Ok(group) => names.extend(group.rules.iter().filter(may_match).map(|rule| rule.name.clone())),
+            Err(_) => names.extend(group.stored.spec.rules.iter().filter_map(|rule| rule.alert.clone())),
         }
     }
-    false
+    names
+}
+
+/// Returns what a team with these groups may know of a silence for the whole tenant, if that can cover their alerts. Its
+/// matchers and its comment can quote the lines of others, and its id follows from the matchers.
+pub async fn for_team(silence: Silence, groups: &[Arc<Loaded>]) -> Option<Silence> {
+    let names = Vec::from_iter(matched_rules(&silence, groups).await);
+    let matchers = format!("{{alertname{}{}}}", if names.len() > 1 { "=~" } else { "=" }, json!(names.join("|")));
+    let (Silence { tenant, until, .. }, comment) = (silence, FOREIGN.to_owned());
+    let id = id_of(&tenant, Some(&until), &matchers)[..ID_DIGITS].to_owned();
+    (!names.is_empty()).then_some(Silence {
+        id,
+        tenant,
+        matchers,
+        until,
+        comment,
+        is_foreign: true,
+        ..Silence::default()
+    })
+}
+
+/// Returns the rows that move the silences of renamed rules of a group to their new names. A silence stays with the old name
+/// while other rules need it, and does not follow if it would cover another rule with the new name.
+pub(crate) fn following(
+    table: &PolicyTable,
+    group: &StoredGroup,
+    renamed: &[(&str, &str)],
+    writer: Writer,
+) -> Result<Vec<PolicyRow>, PolicyError> {
+    let (writer, mut after) = (Writer { now: Clock::timestamp(), ..writer }, table.clone());
+    let covers =
+        |it: &Silence, group: &StoredGroup| group.is_visible(std::slice::from_ref(&it.tenant), it.selector.as_deref());
+    let (all, id) = (LazyCell::new(|| groups::all(table)), group.id());
+    for silence in in_force(table, writer.now).into_iter().filter(|silence| covers(silence, group)) {
+        let Ok(matchers) = Matchers::parse(&silence.matchers) else { continue };
+        let others =
+            || all.iter().filter(|other| covers(&silence, other) && other.id() != id).flat_map(|it| &it.spec.rules);
+        let is_used = |name: &str| name.starts_with(BUILT_IN) || others().any(|rule| rule.name() == name);
+        for (old, new) in renamed.iter().filter(|(old, new)| matchers.allows_name(old) && !matchers.allows_name(new)) {
+            if matchers.requires_name(old) && !is_used(old) {
+                after.merge(slots(&after).removals(|id| id == silence.id));
+            }
+            let matchers = matchers.with_name(new);
+            let moved = Silence { id: id_for(&silence, &matchers), matchers, ..silence.clone() };
+            if !is_used(new) {
+                after.merge([put(&after, &moved, writer)?]);
+            }
+        }
+    }
+    Ok(after.rows().filter(|row| table.row(&row.key) != Some(row)).cloned().collect())
 }
 
 /// Returns the silences that have not ended, the newest first.
@@ -114,6 +165,12 @@ pub fn put(table: &PolicyTable, silence: &Silence, writer: Writer) -> Result<Pol
     slots(table).put(&silence.id, text, writer, |other| end_of(other) <= writer.now)
 }
 
+fn id_for(owner: &Silence, matchers: &str) -> String {
+    // The mesh has no name, and its silences must not replace those of other clients.
+    id_of(&owner.tenant, owner.selector.as_deref(), &format!("{} {matchers}", owner.covers_mesh))[..ID_DIGITS]
+        .to_owned()
+}
+
 fn end_of(silence: &Silence) -> Timestamp {
     parse_timestamp(&silence.until).unwrap_or_default()
 }
@@ -128,6 +185,9 @@ const SILENCE_BYTES_MAX: usize = 2 << 10;
 const DURATION_DEFAULT: Duration = Duration::from_secs(2 * 3600);
 const DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 const ID_DIGITS: usize = 16;
+/// The beginning of the names of the rules about the mesh.
+const BUILT_IN: &str = "Logmesh";
+const FOREIGN: &str = "set outside your team, for all or some of these alerts";
 
 #[cfg(test)]
 mod tests {

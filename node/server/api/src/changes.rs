@@ -33,6 +33,9 @@ pub struct PastChange {
     pub undoes: Option<String>,
     /// Whether a later change has taken this one back.
     pub undone: bool,
+    /// Whether a change on another node has replaced this one without knowing it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lost: bool,
 }
 
 /// Two values of a rule, a limit, a class, an assignment or a setting, as people read them.

@@ -16,6 +16,7 @@ pub use self::check::{
 };
 pub use self::layout::{COLUMNS, HEIGHT_MAX};
 pub use self::question::{fill, with_variables};
+use crate::objects;
 use crate::open_enum::open_enum;
 
 /// A dashboard as people write it. Empty fields are left out.
@@ -191,12 +192,18 @@ open_enum! {
     }
 }
 
-/// A version of a dashboard.
+/// A version of a dashboard, a view, a saved field or a group of rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(rename = "SavedDashboard")]
 pub struct Saved {
-    /// The id of the dashboard. It stays when the name changes.
+    /// `view`, `field` or `group`. A dashboard has none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub kind: objects::Kind,
+    /// The namespace of a group, or the selector of a field.
+    #[serde(skip_serializing_if = "is_default")]
+    pub scope: String,
+    /// The id of the thing. That of a dashboard stays when the name changes.
     pub id: String,
     /// The tenant to which the dashboard belongs.
     pub tenant: String,
@@ -223,18 +230,31 @@ pub struct Saved {
     /// The content. Lists and removals have none.
     #[serde(skip_serializing_if = "is_default")]
     pub dashboard: Option<Dashboard>,
+    /// The content of another kind.
+    #[serde(skip_serializing_if = "is_default")]
+    pub content: Option<Value>,
+    /// The versions that another node has saved at the same time, and whose changes this one does not have in full.
+    #[serde(skip_serializing_if = "is_default")]
+    pub lost: Vec<String>,
 }
 
 /// The body of `POST` on [`PATH`].
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Save {
     /// The new content.
     pub dashboard: Dashboard,
     /// The dashboard to change. Without an id, the name decides.
     pub id: Option<String>,
-    /// The version on which the change is based, or empty for a new dashboard. Without one, any version is replaced.
+    /// The version on which the change is based, or empty for a new dashboard. Later changes of other parts stay.
+    /// Without one, any version is replaced.
     pub version: Option<String>,
+    /// The content on which the change is based, if that is not the content of `version`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub base: Option<Dashboard>,
+    /// Whether it replaces a later change of the same part, instead of being refused.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub force: bool,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

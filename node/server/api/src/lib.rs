@@ -35,6 +35,8 @@ pub mod status;
 pub mod tables;
 pub mod tokens;
 pub mod transfer;
+pub mod typed;
+pub mod versions;
 pub mod views;
 pub mod wording;
 pub mod words;

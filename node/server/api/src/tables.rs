@@ -20,6 +20,10 @@ pub struct SavedTable {
     pub removed: bool,
     /// Whether the node lacks a piece of it, and so does not use it.
     pub incomplete: bool,
+    /// Whether a change on another node has replaced this version without knowing it. In a list of the present tables, whether
+    /// the last change has done so.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lost: bool,
     /// When it was saved, in RFC 3339.
     pub saved: String,
     /// The name of the token or the person.

@@ -38,9 +38,24 @@ pub struct Identity {
     /// The setting `http.trace_url`, for the page. Absent if it is not set, or if the client may not read logs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace_url: Option<String>,
+    /// For admins, what commands on the host of the node need to reach it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<HostAccess>,
     /// The rights of the client that asks.
     #[serde(flatten)]
     pub grant: Grant,
+}
+
+/// The address and the files of a node that requires tokens.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(default)]
+pub struct HostAccess {
+    /// The address on which it listens. With TLS, its certificate may have another name.
+    pub url: String,
+    /// The file with its admin token.
+    pub token_file: String,
+    /// The file with its certificate. Null without TLS.
+    pub cert_file: Option<String>,
 }
 
 /// The route that lists, creates and revokes tokens.

@@ -182,6 +182,7 @@ mod tests {
             ("How do I add a host?", "guides/operating"),
             ("password in the logs", "guides/erasing"),
             ("keep logs longer", "guides/retention"),
+            ("keep logs for a year", "guides/retention"),
             ("alerts to slack", "guides/receivers"),
             ("disk full", "guides/troubleshooting"),
             ("restore a backup", "guides/restoring"),

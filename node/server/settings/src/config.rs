@@ -224,6 +224,15 @@ impl Config {
         self.own.tls.is_on()
     }
 
+    /// Returns the address of the HTTP API for a client on this host.
+    pub fn url(&self) -> String {
+        let (scheme, address) = (if self.has_tls() { "https" } else { "http" }, self.own.http);
+        match address.ip().is_unspecified() {
+            true => format!("{scheme}://localhost:{}", address.port()),
+            false => format!("{scheme}://{address}"),
+        }
+    }
+
     /// Returns how the node divides its memory.
     pub fn memory(&self) -> MemoryShares {
         MemoryShares::of(self.own.memory)

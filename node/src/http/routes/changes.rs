@@ -7,7 +7,7 @@ use logmesh_api::changes::{HISTORY_PATH, History, PastChange, UNDO_PATH};
 use logmesh_api::members::{FORGET_PATH, Forgotten, LEAVE_PATH, Leaving};
 use logmesh_api::{
     baselines, dashboards, deletions, fields, forwarding, hosts, limits, objects, retention, rules, settings, tables,
-    tokens, transfer, views,
+    tokens, transfer, versions, views,
 };
 
 use super::shapes::{Login, Session};
@@ -23,6 +23,7 @@ pub(super) fn all() -> Vec<Route> {
         records(),
         saved(),
         boards(),
+        histories(),
         lookups(),
         alerts(),
         policies(),
@@ -77,17 +78,20 @@ fn saved() -> Vec<Route> {
         post(SAVE, views::PATH, http::views::save, "save_view")
             .about("Saves a view, or replaces the one with that name.")
             .with(&[NAME, text("parameters", "The parameters of the page.").required("words=timeout"), TEAM])
-            .with(&[text("question", "The question, which replaces the words and the measure in the parameters.")])
+            .with(&[
+                text("question", "The question, which replaces the words and the measure in the parameters."),
+                REPLACES,
+            ])
             .in_form()
             .gives(json::<views::View>()),
-        delete(SAVE, views::PATH, http::views::remove, "remove_view").about("Removes a view.").with(&[ID]),
+        delete(SAVE, views::PATH, http::views::remove, "remove_view").about("Removes a view.").with(&[ID, REPLACES]),
         get(LIST, fields::LIST_PATH, http::saved_fields::list, "list_fields")
             .about("Lists the saved fields.")
             .gives(json::<Vec<fields::SavedField>>()),
         post(SAVE, fields::PATH, http::saved_fields::save, "save_field")
             .about("Saves a field for the lines of a selector.")
             .with(&[NAME, text("selector", "A stream selector. `{}` stands for all streams.").required("{}")])
-            .with(&[TEAM])
+            .with(&[TEAM, REPLACES])
             .with(
                 &[text("expression", "A regular expression with a group of that name.").required("id=(?P<example>.)")],
             )
@@ -95,7 +99,7 @@ fn saved() -> Vec<Route> {
             .gives(json::<fields::SavedField>()),
         delete(SAVE, fields::PATH, http::saved_fields::remove, "remove_field")
             .about("Removes a saved field.")
-            .with(&[ID]),
+            .with(&[ID, REPLACES]),
         get(LIST, baselines::LIST_PATH, http::baselines::list, "list_baselines")
             .about("Lists the saved baselines.")
             .gives(json::<Vec<baselines::Baseline>>()),
@@ -124,7 +128,6 @@ fn saved() -> Vec<Route> {
 
 fn boards() -> Vec<Route> {
     let (one, all) = (json::<dashboards::Saved>(), json::<Vec<dashboards::Saved>>());
-    let version = text("version", "The version that must be the present one.");
     vec![
         get(LIST, dashboards::LIST_PATH, http::dashboards::list, "list_dashboards")
             .about("Lists the dashboards, without their panels.")
@@ -145,13 +148,30 @@ fn boards() -> Vec<Route> {
             .gives(one),
         delete(SAVE, dashboards::PATH, http::dashboards::remove, "remove_dashboard")
             .about("Removes a dashboard.")
-            .with(&[ID, version, flag("forever", "Also removes the versions that an undo needs.")])
+            .with(&[ID, VERSION, flag("forever", "Also removes the versions that an undo needs.")])
             .gives(one),
         post(SAVE, dashboards::UNDO_PATH, http::dashboards::undo, "undo_dashboard")
-            .about("Takes back the last change of a dashboard.")
-            .with(&[ID, version, text("to", "The version to restore instead.")])
+            .about("Takes back the client's last change of a dashboard.")
+            .with(&[ID, VERSION, OF, TO])
             .gives(one),
     ]
+}
+
+fn histories() -> Vec<Route> {
+    let undos = [
+        post(SAVE, versions::UNDO_PATH, http::versions::undo, "undo_version")
+            .about("Takes back the client's last change of a view or a saved field."),
+        post(ALERT, versions::GROUP_UNDO_PATH, http::versions::undo, "undo_group")
+            .about("Takes back the client's last change of a group of rules."),
+    ];
+    let list = get(LIST, versions::LIST_PATH, http::versions::list, "list_versions")
+        .about("Lists the versions of views, saved fields and groups of rules, the latest first.")
+        .with(&[
+            text("kind", "`view`, `field` or `group`."),
+            text("id", "One of them, whose versions get their content."),
+        ])
+        .gives(json::<Vec<versions::Saved>>());
+    undos.map(|undo| undo.with(&[ID, OF, TO]).gives(json::<versions::Saved>())).into_iter().chain([list]).collect()
 }
 
 fn lookups() -> Vec<Route> {
@@ -167,16 +187,16 @@ fn lookups() -> Vec<Route> {
             .gives(csv),
         post(SAVE, tables::PATH, http::tables::save, "save_table")
             .about("Saves a table, or replaces the one with that name.")
-            .with(&[NAME, flag("shared", "Lets tokens with selectors use it. Only for admins."), TEAM])
+            .with(&[NAME, flag("shared", "Lets tokens with selectors use it. Only for admins."), TEAM, VERSION])
             .takes(csv)
             .gives(one),
         delete(SAVE, tables::PATH, http::tables::remove, "remove_table")
             .about("Removes a table.")
-            .with(&[NAME, flag("forever", "Also removes the versions that an undo needs."), TEAM])
+            .with(&[NAME, flag("forever", "Also removes the versions that an undo needs."), TEAM, VERSION])
             .gives(one),
         post(SAVE, tables::UNDO_PATH, http::tables::undo, "undo_table")
             .about("Takes back the last change of a table.")
-            .with(&[NAME, text("to", "The version to restore instead."), TEAM])
+            .with(&[NAME, TO, TEAM])
             .gives(one),
     ]
 }
@@ -475,6 +495,10 @@ fn transfers() -> Vec<Route> {
 
 const NAME: Parameter = text("name", "The name.").required("example");
 const ID: Parameter = text("id", "The id in the list.").required("");
+const VERSION: Parameter = text("version", "The version that must be the present one.");
+const REPLACES: Parameter = text("version", "The value of `saved` that it must have. If empty, it must not exist.");
+const OF: Parameter = text("of", "The version whose change to take back instead. Later changes stay.");
+const TO: Parameter = text("to", "The version to restore instead.");
 const SELECTOR: Parameter = text("selector", "A stream selector. The default is all streams.").like("{app=\"shop\"}");
 const REPLACE: Parameter = flag("replace", "Replaces the one with that name.");
 const TEAM: Parameter = text("team", "The selector of the tokens to which it belongs. Only for admins.");

@@ -266,6 +266,14 @@ fn descriptions() -> Vec<Route> {
         get(ANY_TOKEN, WHOAMI_PATH, http::tokens::whoami, "whoami")
             .about("Returns the rights of the client.")
             .gives(json::<Identity>()),
+        get(ANY_TOKEN, logmesh_api::typed::PATH, http::typed::read, "read_typed")
+            .about("Reads a time range or an amount as people type it.")
+            .with(&[
+                text("range", "A range.").like("23:50 to 00:10"),
+                text("amount", "A number with a unit.").like("800ms"),
+            ])
+            .with(&[text("zone", "The zone of times that state none. The default is UTC.").like("Europe/Berlin")])
+            .gives(json::<logmesh_api::typed::Typed>()),
         get(ADMIN, "/logmesh/v1/routes", super::list, "list_routes")
             .about("Lists all routes with their rights.")
             .gives(json::<Vec<super::shapes::Route>>()),

@@ -16,6 +16,7 @@ use super::client::{Answer, Client};
 use super::history::local_time;
 use super::output::{counted, printable, stderr, stdout, table};
 use super::place::Place;
+use super::versions::{change_of, warn_of_lost};
 use super::{Exit, Failure};
 
 /// Manages dashboards.
@@ -88,7 +89,7 @@ enum Action {
         #[command(flatten)]
         one: One,
     },
-    /// Take back the last change or the removal of a dashboard. Run it again for the change before
+    /// Take back your last change, or the removal of a dashboard. Run it again for the change before
     Undo {
         /// Go back to this version of its history
         #[arg(long, value_name = "VERSION")]
@@ -215,7 +216,8 @@ impl Import {
 fn share(one: &One, shared: bool) -> Result<(), Failure> {
     let (remote, saved) = one.find()?;
     let dashboard = api::Dashboard { shared, ..remote.read(&saved, None)? };
-    let saved = remote.save(&Save { dashboard, id: Some(saved.id), version: Some(saved.version) })?;
+    let saved =
+        remote.save(&Save { dashboard, id: Some(saved.id), version: Some(saved.version), ..Save::default() })?;
     let readers = if shared { "is shared with" } else { "is not shared with" };
     say(&format!("{} {readers} readers whose tokens have selectors", saved.name))
 }
@@ -232,7 +234,7 @@ fn history(one: &One, json: bool) -> Result<(), Failure> {
     let path = format!("{LIST_PATH}/{}/history", saved.id);
     let versions: Vec<Saved> = remote.parse(remote.client.get(&path, &[], &remote.headers)?)?;
     print_all(&versions, json, ["VERSION", "SAVED", "WHO", "PANELS", "CHANGE"], |one| {
-        [one.version.clone(), local_time(&one.saved), author_of(one), one.panels.to_string(), one.change.clone()]
+        [one.version.clone(), local_time(&one.saved), author_of(one), one.panels.to_string(), change_of(one, &versions)]
     })
 }
 
@@ -289,7 +291,7 @@ impl Remote<'_> {
     fn save_all(&self, dashboards: Vec<api::Dashboard>, version: Option<&str>) -> Result<(), Failure> {
         let known = self.list(false)?;
         for dashboard in dashboards {
-            let saved = self.save(&Save { dashboard, id: None, version: version.map(str::to_owned) })?;
+            let saved = self.save(&Save { dashboard, version: version.map(str::to_owned), ..Save::default() })?;
             let is_unchanged = known.iter().any(|old| old.id == saved.id && old.version == saved.version);
             let change = if is_unchanged { "unchanged" } else { &saved.change };
             let tenant: String = form_urlencoded::byte_serialize(saved.tenant.as_bytes()).collect();
@@ -322,8 +324,9 @@ fn print_all<const N: usize>(
     all: &[Saved],
     json: bool,
     head: [&str; N],
-    row: fn(&Saved) -> [String; N],
+    row: impl Fn(&Saved) -> [String; N],
 ) -> Result<(), Failure> {
+    warn_of_lost(all, "logmesh dashboard undo");
     let rows = [head.map(str::to_owned)].into_iter().chain(all.iter().map(row));
     let rows = Vec::from_iter(rows.map(|row| row.map(|cell| printable(&cell)).to_vec()));
     Ok(stdout().write_all(if json { to_json(&all) + "\n" } else { table(&rows) }.as_bytes())?)

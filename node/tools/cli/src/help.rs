@@ -113,6 +113,7 @@ const GROUPS: [(&str, &[(&str, &str)]); 6] = [
             ("set", "guides/configuring"),
             ("history", "guides/configuring"),
             ("undo", "guides/configuring"),
+            ("versions", "guides/versions"),
             ("token", "guides/tokens"),
             ("keygen", "guides/security"),
             ("config", "files/deploy/logmesh.toml"),

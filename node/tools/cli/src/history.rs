@@ -51,6 +51,7 @@ fn show(changes: &[PastChange]) -> String {
     rows.extend(changes.iter().map(|change| {
         let state = match (change.undone, &change.undoes) {
             (true, _) => "undone",
+            _ if change.lost => "lost",
             (false, Some(_)) => "undo",
             (false, None) => "-",
         };

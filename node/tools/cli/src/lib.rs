@@ -65,6 +65,7 @@ mod token;
 mod top;
 mod undo;
 mod verdict;
+mod versions;
 mod words;
 
 /// Runs a node until it is stopped. Takes its settings, and whether it may join again after it has left.
@@ -175,6 +176,8 @@ commands! {
     Dashboard(dashboard::Dashboard),
     /// Save CSV files as tables in which questions look up rows
     Table(table::Table),
+    /// List the versions of views, saved fields and groups of alerting rules, or take a change back
+    Versions(versions::Versions),
     /// Make alerts, receivers, dashboards, views, saved fields, tables, rules, retention and limits equal to files
     ///
     /// Checks all files and shows the differences before it changes anything. After an interruption, run it again. It needs an
@@ -255,7 +258,8 @@ commands! {
     /// Take back the last change of a rule, a limit, a retention class, a baseline or a mesh-wide setting
     ///
     /// Shows the effect first, and what it cannot bring back. It works on any node. Run it again for the change before.
-    /// Deletions have `logmesh delete --undo` instead, dashboards `logmesh dashboard undo`, and tables `logmesh table undo`.
+    /// Deletions have `logmesh delete --undo` instead, dashboards `logmesh dashboard undo`, tables `logmesh table undo`, and
+    /// views, saved fields and alerts `logmesh versions undo`.
     Undo(undo::Undo),
     /// Create, list and revoke the tokens of clients
     Token(token::Token),

@@ -65,7 +65,7 @@ enum Action {
     },
     /// List the versions of the tables, also of removed ones, the newest first
     History(Listing),
-    /// Take back the last change or the removal of a table. Run it again for the change before
+    /// Take back your last change, or the removal of a table. Run it again for the change before
     Undo {
         /// The name of the table
         name: String,
@@ -162,9 +162,15 @@ impl Listing {
         let answer = client.get(LIST_PATH, &parameters, &self.owner.place.headers())?;
         let mut all: Vec<SavedTable> = answer.accepted(&client)?.json(&client)?;
         all.retain(|it| self.name.as_ref().is_none_or(|name| *name == it.name));
+        for SavedTable { name, .. } in all.iter().filter(|it| it.lost && !has_history) {
+            warn(&printable(&format!(
+                "{name} was changed on two nodes at once; `logmesh table history` has the lost version"
+            )));
+        }
         let row = |it: &SavedTable| {
             let rows = if it.removed { "removed".to_owned() } else { it.rows.to_string() };
             let rows = rows + if it.incomplete { " (incomplete)" } else { "" };
+            let rows = rows + if it.lost && has_history { " (lost)" } else { "" };
             let readers =
                 it.team.as_deref().into_iter().chain(it.shared.then_some("all")).collect::<Vec<_>>().join(", ");
             let (size, author) = (format!("{} KiB", it.bytes >> 10), it.author.as_deref().unwrap_or_default());

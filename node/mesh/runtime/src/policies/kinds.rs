@@ -37,15 +37,16 @@ kinds! {
     Rule: "rule/", "a rule of `logmesh rules`", Rewound("rules"), Reported, Refused, History;
     RuleMark: "rule-matched/", SETTING, Skipped, Reported, Allowed, Never;
     RuleReach: "rule-reach/", SETTING, Merged("times of dropped lines"), Reported, Allowed, Never;
-    RuleGroup: "rule-group/", "a group of alerting rules", Rewound("groups of alerting rules"), Reported, Refused, Never;
+    RuleGroup: "rule-group/", "a group of alerting rules", Rewound("groups of alerting rules"), Reported, Refused, Versions;
     Receiver: "receiver/", "a receiver", Rewound("receivers"), Reported, Refused, Never;
     Silence: "silence/", "a silence", Rewound("silences"), Blanked(&["/matchers", "/comment"]), UntilSilenceEnds, Never;
-    View: "view/", "a view", Rewound("views"), Blanked(&["/name", PARAMETERS, "/question"]), Allowed, Never;
+    View: "view/", "a view", Rewound("views"), Blanked(&["/name", PARAMETERS, "/question"]), Allowed, Versions;
     Dashboard: "dashboard/", "a dashboard", Rewound("versions of dashboards"),
         Blanked(&["/about/name", "/about/author", "/about/change", "/content"]), Refused, Versions;
     Baseline: "baseline/", "a baseline", Rewound("versions of baselines"), Concealed, Refused, History;
     Table: "table/", "a table", Rewound("pieces of tables"), Blanked(&["/about/name", "/about/author"]), Refused, Versions;
-    Field: "field/", "a saved field", Rewound("saved fields"), Reported, Refused, Never;
+    Field: "field/", "a saved field", Rewound("saved fields"), Reported, Refused, Versions;
+    Version: "version/", "an entry of `logmesh versions`", Rewound("earlier versions"), Forgotten, Allowed, Never;
     Owner: "owner/", "an owner of `logmesh apply`", Rewound("owners of objects"), Reported, Refused, Never;
     Assignment: "retention/assigned/", CLASS, Rewound("assignments of classes"), Reported, Refused, History;
     Eviction: "retention/evicted/", CLASS, Merged("warnings about evicted hours"), Reported, Refused, Never;
@@ -125,7 +126,7 @@ pub enum Undo {
     Never,
     /// By `logmesh undo`.
     History,
-    /// By the kind's own command, from earlier versions in its rows.
+    /// By the kind's own command, from its earlier versions.
     Versions,
 }
 

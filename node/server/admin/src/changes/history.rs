@@ -57,7 +57,7 @@ impl<'a> History<'a> {
 
     /// Returns the records for people, the newest first.
     pub(super) fn show(&self) -> Vec<PastChange> {
-        self.kept().map(|record| record.show(self.is_undone(record))).collect()
+        self.kept().map(|it| PastChange { lost: self.is_lost(it), ..it.show(self.is_undone(it)) }).collect()
     }
 
     /// Returns the newest change that is neither an undo nor undone.
@@ -109,6 +109,14 @@ impl<'a> History<'a> {
         self.records.iter().take(RECORDS_MAX).map(|(_, record)| record)
     }
 
+    /// Tells whether the next change of the subject was made on a node that did not know this one.
+    fn is_lost(&self, record: &Record) -> bool {
+        let later = Vec::from_iter(self.since(record).filter(|other| other.id != record.id));
+        let is_state = !matches!(record.subject(), Some(Subject::Confirmation { .. }));
+        let is_rival = |next: &&Record| next.node != record.node && next.after != record.after;
+        is_state && later.last().is_some_and(is_rival) && later.iter().all(|other| other.before != record.after)
+    }
+
     fn is_undone(&self, record: &Record) -> bool {
         self.kept().any(|other| other.undoes.as_ref() == Some(&record.id))
     }
@@ -127,7 +135,7 @@ impl Record {
             None => Difference { subject: "(known only to a later release)".to_owned(), before: None, after: None },
         };
         let Self { id, time, author: Author { user, address }, node, undoes, .. } = self.clone();
-        PastChange { id, time: rfc3339(time), user, address, node, difference, undoes, undone }
+        PastChange { id, time: rfc3339(time), user, address, node, difference, undoes, undone, lost: false }
     }
 }
 

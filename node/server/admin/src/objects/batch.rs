@@ -13,16 +13,15 @@ use logmesh_api::objects::{Batch, Key, Kind, Object};
 use logmesh_api::views::read_name;
 use logmesh_logql::parse_stored_selector;
 use logmesh_protocol::policy::PolicyRow;
-use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::TimeRange;
 use logmesh_query::{QueryError, Scope};
 use logmesh_runtime::policies::slots::Writer;
-use logmesh_runtime::policies::{PolicyError, PolicyTable, kinds};
+use logmesh_runtime::policies::{PolicyError, PolicyTable};
 use logmesh_settings::config::check_tenant;
-use tokio::task::spawn_blocking;
 
 use super::rehearsal::Rehearsal;
 use crate::services::Services;
+use crate::versions;
 
 /// Checks an object as the route of its kind does. The lines of `range` translate the words of a group.
 pub async fn prepare(services: &Services, object: Object, range: TimeRange) -> Result<Object, QueryError> {
@@ -41,24 +40,11 @@ pub async fn prepare(services: &Services, object: Object, range: TimeRange) -> R
 
 /// Removes all objects, or saves all results of [`prepare`], or none. Their rows must fit into one message.
 pub async fn commit(services: &Arc<Services>, batch: Batch, author: Option<String>) -> Result<(), PolicyError> {
-    let (_turn, node) = (services.policies.operator_turn().await, services.node);
-    let busy = PolicyError::Refused("other clients keep changing objects of these kinds; try again".to_owned());
-    for _ in 0..ATTEMPTS_MAX {
-        let state = move |replica: &Replica, now| (replica.policies().clone(), Writer::of(replica, node, now));
-        let (table, writer) = services.mesh.ask(state).await.ok_or(PolicyError::Stopping)?;
-        let (shared, batch, author, conflict) = (services.clone(), batch.clone(), author.clone(), busy.clone());
-        // This takes too long for the state machine, which only checks that the rows are still right.
-        let planned = spawn_blocking(move || (rows(&shared, &table, batch, writer, author), table));
-        let (rows, table) = planned.await.map_err(|_| PolicyError::Stopping)?;
-        let rows = rows.map_err(PolicyError::Refused)?;
-        let make =
-            move |replica: &Replica, _| batched(&table).eq(batched(replica.policies())).then_some(rows).ok_or(conflict);
-        let outcome = services.policies.change(make).await;
-        if outcome.as_ref() != Err(&busy) {
-            return outcome;
-        }
-    }
-    Err(busy)
+    let (shared, by) = (services.clone(), author.clone());
+    let plan = move |table: &PolicyTable, writer| {
+        rows(&shared, &Arc::new(table.clone()), batch, writer, by).map(|rows| ((), rows)).map_err(PolicyError::Refused)
+    };
+    versions::write(services, &services.policies.operator_turn().await, author, plan).await
 }
 
 fn rows(
@@ -77,13 +63,7 @@ fn rows(
         };
         outcome.map_err(|why| format!("{}: {why}", object.key))?;
     }
-    Ok(batched(rehearsal.table()).filter(|row| table.row(&row.key) != Some(row)).cloned().collect())
-}
-
-/// Returns the rows of the kinds that a batch takes, with their tombstones.
-fn batched(table: &PolicyTable) -> impl Iterator<Item = &PolicyRow> {
-    let all = [kinds::Kind::Field, kinds::Kind::RuleGroup, kinds::Kind::Dashboard, kinds::Kind::View];
-    table.rows().filter(move |row| all.iter().any(|kind| row.key.starts_with(kind.prefix())))
+    Ok(rehearsal.table().rows().filter(|row| table.row(&row.key) != Some(row)).cloned().collect())
 }
 
 /// Checks a field, a dashboard or a view.
@@ -104,6 +84,3 @@ fn checked(mut object: Object) -> Result<Object, String> {
         _ => Ok(Object { key: Key { name: read_name(&key.name)?, ..key }, ..object }),
     }
 }
-
-/// Maximum attempts while other clients change such objects.
-const ATTEMPTS_MAX: usize = 10;

@@ -174,7 +174,7 @@ impl<'a> Rehearsal<'a> {
         };
         source::check_questions(&spec, self.services.mesh.level())?;
         let group = StoredGroup::new(object.key.tenant.clone(), object.key.scope.clone(), spec, known);
-        Ok(vec![group.put(&self.table, self.writer)?])
+        Ok(group.rows(&self.table, self.writer, false)?)
     }
 
     /// Gives the words of a group their likely reading. The logs can add others when it is saved.
@@ -194,7 +194,7 @@ impl<'a> Rehearsal<'a> {
     }
 
     fn dashboard(&self, object: &Object) -> Rows {
-        let save = Save { dashboard: object.read()?, id: None, version: None };
+        let save = Save { dashboard: object.read()?, ..Save::default() };
         save.dashboard.require(self.services.mesh.level())?;
         self.edit(&object.key, &Edit::Save(Box::new(save)))
     }

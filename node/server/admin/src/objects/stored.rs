@@ -57,6 +57,7 @@ pub(super) fn all(table: &Arc<PolicyTable>, default: Duration) -> Vec<Object> {
             | Policy::TextAhead
             | Policy::Archive
             | Policy::Owner
+            | Policy::Version
             | Policy::Unknown => Vec::new(),
         }
     };

@@ -58,8 +58,14 @@ fn apply(
     edit: Edit,
     (node, time): (usize, usize),
 ) -> Result<SavedTable, TableError> {
-    let request =
-        Request { tenant: tenant.into(), name: name.into(), grant: Grant::admin("").into(), author: None, edit };
+    let request = Request {
+        tenant: tenant.into(),
+        name: name.into(),
+        grant: Grant::admin("").into(),
+        author: None,
+        version: None,
+        edit,
+    };
     let (node, now) = (NodeId::from_bytes([node as u8; 32]), Timestamp::from_nanos(time as i64 * 1_000));
     let writer = Writer { node, now, sees_all: true };
     let (saved, rows) = request.plan(table, &Texts::default(), writer)?;

@@ -34,6 +34,9 @@ pub struct Silence {
     pub comment: String,
     /// The name of the token or the person. `None` if the node requires no tokens.
     pub author: Option<String>,
+    /// Whether the client's team sees it only because it can cover their alerts. The matchers then only name their rules.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_foreign: bool,
 }
 
 /// The route that lists, adds and removes silences.

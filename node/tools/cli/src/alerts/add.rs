@@ -130,13 +130,13 @@ impl Add {
             ruler.tell_recipients(&plain)?;
             return self.past.test(&ruler, &[if self.team.is_some() { group } else { plain }], false);
         }
-        self.save(&ruler, &group)?;
+        let saved = self.save(&ruler, &group)?;
         if is_asked {
-            let own = ruler.groups(&[("file", NAMESPACE), ("rule_group", &self.name)]).unwrap_or_default();
+            let own = ruler.groups(&[("file", NAMESPACE), ("rule_group", &saved)]).unwrap_or_default();
             unmatched(&own).for_each(|sentence| warn(&sentence));
         } else if self.team.is_some() {
             // The node has translated the words with only the team's saved fields.
-            check(&ruler.get(&path_of(NAMESPACE, Some(&self.name)), &[("format", "json")])?.json(&ruler.client)?);
+            check(&ruler.get(&path_of(NAMESPACE, Some(&saved)), &[("format", "json")])?.json(&ruler.client)?);
         }
         let name = printable(&self.name);
         writeln!(
@@ -147,16 +147,24 @@ impl Add {
         Ok(Exit::Done)
     }
 
-    fn save(&self, ruler: &Ruler, group: &GroupSpec) -> Result<(), Failure> {
+    /// Returns the name of the group that has the rule.
+    fn save(&self, ruler: &Ruler, group: &GroupSpec) -> Result<String, Failure> {
         let (path, mut headers) = (format!("{GROUPS_PATH}/{NAMESPACE}"), ruler.headers());
         headers.extend((!self.replace).then_some(("If-None-Match", "*")));
+        // A renamed rule stays in the group with its first name.
+        let known = ruler.groups(&[("file", NAMESPACE)]).unwrap_or_default();
+        let own =
+            known.iter().find(|it| matches!(&it.rules[..], [rule] if rule.name == self.name)).map(|it| it.name.clone());
+        let mut names = (1..).map(|n: u32| if n == 1 { self.name.clone() } else { format!("{} ({n})", self.name) });
+        let name = own.or_else(|| names.find(|name| known.iter().all(|it| it.name != *name))).unwrap_or_default();
+        let group = GroupSpec { name, ..group.clone() };
         let answer = ruler.client.post(&path, &[], &headers, group.to_yaml().as_bytes())?;
         if answer.status == 412 {
             let name = printable(&self.name);
             return Err(Failure::NotDone(format!("the rule {name} exists; add --replace, or choose another name")));
         }
         answer.accepted(&ruler.client)?;
-        Ok(())
+        Ok(group.name)
     }
 
     /// Checks the group, and returns it with LogQL in place of its search. A question stays.
