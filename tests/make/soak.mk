@@ -70,7 +70,8 @@ soak-packages: $(if $(BINARY),,build) ## install and run the packages (needs roo
 	@bash deploy/setup.sh package-tests
 	for test in files debian compose; do bash tests/packages/$$test.sh "$(or $(BINARY),$(LOGMESH))" || exit; done
 
-soak-page: setup-tests ## measure the page for 10 minutes
+soak-page: setup-tests ## take random steps on the page with 20 new seeds, and measure it for 10 minutes
+	LOGMESH_TEST_PAGE_SEED=$$(date +%s) LOGMESH_TEST_PAGE_WALKS=20 $(E2E_DEBUG) after_each_random_step -- --nocapture
 	LOGMESH_BENCH_LIVE_SECONDS=600 $(MAKE) bench-page
 
 # The planted bugs get a separate build, so that no node binary contains them. It selects the whole workspace to reuse the

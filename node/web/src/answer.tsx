@@ -3,7 +3,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { bytes, clock, length, moment, plural, share } from "./format";
-import { dropped, rate } from "./live";
+import { dropped, interruption, rate } from "./live";
 import { isForwarder, members, namesOf, present, self, silentSince } from "./members";
 import { awaited, doubtsOf, nameOf, type Missing } from "./node";
 import {
@@ -12,9 +12,12 @@ import {
   busy,
   complete,
   go,
+  hasGrown,
   hasReturned,
   isLate,
+  isTyping,
   late,
+  listing,
   live,
   missing,
   place,
@@ -29,7 +32,7 @@ import {
 } from "./search";
 
 export function Answer(): VNode {
-  const isSlow = useDelay(busy.value, 200);
+  const isSlow = useDelay(busy.value || listing.value, 200);
   if (silentSince.value) return <NoNode />;
   if (problem.value) return <Problem />;
   const drawn = answer.value?.run === busy.value ? (answer.value.metric?.progress ?? 0) : 0;
@@ -60,16 +63,23 @@ export function Answer(): VNode {
         <span class="bar" style={{ width: `${100 * progress}%` }} />
       </Bar>
     );
+  if (isTyping.value && answer.value)
+    return (
+      <Outdated kind="busy">
+        <b>Not run yet.</b> Below is the answer to the last search.
+      </Outdated>
+    );
+  if (interruption.value)
+    return (
+      <Outdated kind="warn">
+        <b>Live is interrupted:</b> {interruption.value}. The page tries again, and then adds the lines that it has missed.
+      </Outdated>
+    );
   if (hasReturned.value)
     return (
-      <Bar kind="busy">
-        <p>
-          <b>All nodes are back.</b> The lines that were missing are not here yet.
-        </p>
-        <button type="button" class="btn" onClick={() => run()}>
-          Search again
-        </button>
-      </Bar>
+      <Outdated kind="busy">
+        <b>All nodes are back.</b> The lines that were missing are not here yet.
+      </Outdated>
     );
   if (missing.value.length || !complete.value) return <Incomplete missing={missing.value} />;
   if (live.value)
@@ -84,13 +94,22 @@ export function Answer(): VNode {
           <p>
             <b>Live.</b> Shows what{" "}
             {isForwarder.value ? "this host" : `any of the ${plural(present.value.length, "node")}`} ingests, as soon as
-            it is stored. Nothing dropped. <Late />
+            it is stored. Nothing dropped. <Late /> <AsOf />
           </p>
         )}
+        <button type="button" class="btn" hidden={!hasGrown.value} onClick={() => run()}>
+          Update
+        </button>
         <span class="stats wide">{plural(Math.round(rate.value), "line")} per second</span>
       </Bar>
     );
   if (!answer.value) return <Bar kind="busy" />;
+  if (hasGrown.value)
+    return (
+      <Outdated kind="busy">
+        <b>Live ended at {clock(bars.value!.range[1])}.</b> <AsOf />
+      </Outdated>
+    );
   if (otherGaps().length || isLate.value)
     return (
       <Bar kind="warn">
@@ -136,6 +155,18 @@ const Bar = ({ kind, children }: { kind: string; children?: ComponentChildren })
     {children}
   </div>
 );
+
+const Outdated = ({ kind, children }: { kind: string; children: ComponentChildren }): VNode => (
+  <Bar kind={kind}>
+    <p>{children}</p>
+    <button type="button" class="btn" onClick={() => (isTyping.value ? go({}) : run())}>
+      Search again
+    </button>
+  </Bar>
+);
+
+const AsOf = (): VNode | null =>
+  hasGrown.value ? <>Patterns, charts, comparisons and counted values are as of {clock(answer.value!.asked)}.</> : null;
 
 /** Returns the gaps for which this line has no words of its own. */
 const otherGaps = () =>
@@ -202,23 +233,16 @@ function Waiting(): VNode {
 }
 
 const Stopped = ({ progress }: { progress: number }): VNode => (
-  <Bar kind="warn">
-    <p>
-      <b>Stopped.</b>{" "}
-      {answer.value?.run === stopped.value
-        ? [
-            previewed.value === stopped.value && `${INTERIM} `,
-            answer.value.lines &&
-              progress < 1 &&
-              `The counts cover only the newest ${share(progress, 1)} of the range. `,
-            answer.value.lines?.isSearching.value && "More lines may match than the list shows.",
-          ]
-        : answer.value && "The lines below are still those of the last answer."}
-    </p>
-    <button type="button" class="btn" onClick={() => run()}>
-      Search again
-    </button>
-  </Bar>
+  <Outdated kind="warn">
+    <b>Stopped.</b>{" "}
+    {answer.value?.run === stopped.value
+      ? [
+          previewed.value === stopped.value && `${INTERIM} `,
+          answer.value.lines && progress < 1 && `The counts cover only the newest ${share(progress, 1)} of the range. `,
+          answer.value.lines?.isSearching.value && "More lines may match than the list shows.",
+        ]
+      : answer.value && "The lines below are still those of the last answer."}
+  </Outdated>
 );
 
 /** What is unusual about the node that serves the page, although its answer is complete. */

@@ -7,7 +7,7 @@ import { visible } from "./format";
 import { Icon } from "./icon";
 import type { Line } from "./lines";
 import { hostOf, valueOf } from "./readable";
-import { addressFor, answer, COLUMNS_MAX, lines, place } from "./search";
+import { adjust, answer, COLUMNS_MAX, lines, place } from "./search";
 import { marked } from "./text";
 import { say } from "./toast";
 import { trace } from "./trace";
@@ -82,8 +82,7 @@ export const taken = computed(() =>
 export function toggleColumn(name: string): void {
   const others = chosen.value.filter(other => other !== name);
   if (others.length >= COLUMNS_MAX) return say(`The list has room for ${COLUMNS_MAX} columns`);
-  place.value = { ...place.value, columns: chosen.value.includes(name) ? others : [...others, name] };
-  history.pushState(null, "", addressFor(place.value));
+  adjust({ columns: chosen.value.includes(name) ? others : [...others, name] });
 }
 
 /** Changes when the cells of all lines must be drawn again. */

@@ -2,6 +2,7 @@
 
 import { computed } from "@preact/signals";
 import type { VNode } from "preact";
+import { Select } from "./alerts/parts";
 import { chooseWord } from "./extract";
 import { fields } from "./fieldlist";
 import { type Field, isAskable, isNumeric } from "./fields";
@@ -37,19 +38,7 @@ export function Controls({ by, measure, of, show, top }: Outline): VNode {
   const chooseTop = (top: number) => (show === "time" ? adjust({ top }) : change({ top }));
   return (
     <div class="question">
-      <span class="select opens">
-        <select
-          aria-label="Measure"
-          value={measure}
-          onChange={event => changeMeasure(event.currentTarget.value as Measure)}
-        >
-          {Object.entries(MEASURES).map(([name, [text]]) => (
-            <option key={name} value={name}>
-              {text}
-            </option>
-          ))}
-        </select>
-      </span>
+      <Select name="Measure" value={measure} options={Object.entries(MEASURES).map(([name, [text]]) => [name as Measure, text] as const)} choose={changeMeasure} />
       <span class="dim">{measure === "count" ? "of lines" : "of"}</span>
       {measure !== "count" && (
         <FieldPicker

@@ -1,4 +1,4 @@
-// A modal dialog that is open while it is in the document.
+// A modal dialog that is open while it is in the document. A click beside it does not close it, because its form would be lost.
 
 import type { ComponentChildren, VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
@@ -14,13 +14,8 @@ export function Dialog({ title, class: kind, onClose, children }: DialogProps): 
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => dialog.current!.showModal(), []);
   const close = () => dialog.current?.close();
-  // The backdrop and the padding are both the dialog itself.
-  const onPointerDown = ({ target, clientX: x, clientY: y }: PointerEvent) => {
-    const { left, right, top, bottom } = dialog.current!.getBoundingClientRect();
-    if (target === dialog.current && (x < left || x > right || y < top || y > bottom)) close();
-  };
   return (
-    <dialog ref={dialog} class={kind} aria-label={title} onClose={onClose} onPointerDown={onPointerDown}>
+    <dialog ref={dialog} class={kind} aria-label={title} onClose={onClose}>
       <div class="title">
         <h2>{title}</h2>
         <button type="button" class="btn" onClick={close}>

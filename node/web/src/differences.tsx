@@ -4,6 +4,7 @@
 import type { VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { cut, Select } from "./alerts/parts";
+import { useAsked } from "./asked";
 import { type Finding, Findings } from "./finding";
 import { count, plural, visible } from "./format";
 import { gapsOf } from "./gaps";
@@ -11,7 +12,7 @@ import { focusActive } from "./list";
 import { withStage } from "./logql";
 import { askOwn, bounds, getJson, type Reply } from "./node";
 import type * as api from "./openapi";
-import { addressFor, adjust, type Answer, answer, place } from "./search";
+import { adjust, type Answer, answer, place } from "./search";
 import { describeBounds, nanos, type Range } from "./time";
 
 /** Only a comparison with a saved baseline has all fields of `Drift`. */
@@ -23,8 +24,7 @@ const TITLE = "What is different here?";
 const LEVELS = "detected_level,level,level_extracted,severity,severity_text,severity_number";
 
 export function toggleDifferences(): void {
-  place.value = { ...place.value, compare: !place.value.compare, options: {} };
-  history.replaceState(null, "", addressFor(place.value));
+  adjust({ compare: !place.value.compare, options: {} }, false);
   if (!place.value.compare) focusActive();
 }
 
@@ -45,28 +45,19 @@ export const Differences = (): VNode | null =>
 
 function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNode {
   const panel = useRef<HTMLElement>(null);
-  const [result, setResult] = useState<Reply<Report> | Error | null>(null);
   const { saved, options = {} } = place.value;
   const { unit = "", ...ofRule } = options;
   const given = Object.entries(ofRule).map(pair => pair.join(" "));
   useLayoutEffect(() => panel.current!.focus(), []);
-  useEffect(() => {
-    const running = new AbortController();
-    const show = (result: Reply<Report> | Error) => running.signal.aborted || setResult(result);
-    const { signal } = running;
-    setResult(null);
-    (saved ? compareWith(saved, of.query, selection ?? of.range, signal) : compare(of, selection, signal)).then(
-      show,
-      show,
-    );
-    return () => running.abort();
-  }, [of.run, selection?.[0], selection?.[1], saved, unit, given.join()]);
+  const { data: reply, error } = useAsked(
+    signal => (saved ? compareWith(saved, of.query, selection ?? of.range, signal) : compare(of, selection, signal)),
+    JSON.stringify([of.run, selection, saved, unit, given]),
+  );
   const onKeyDown = (event: KeyboardEvent) => {
     if (event.key !== "Escape") return;
     event.stopPropagation();
     toggleDifferences();
   };
-  const reply = result instanceof Error ? null : result;
   const report = reply?.data;
   const usual = selection ? ["Selection", "Rest of the range"] : ["Errors", "Other lines"];
   const names = saved ? [selection ? "Selection" : "All lines", "Saved baseline"] : usual;
@@ -88,8 +79,8 @@ function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNod
         <UnitChoice unit={unit} usual={report?.units?.field} />
       </header>
       <div role="status">
-        {!result && <p class="note waiting">Comparing…</p>}
-        {result instanceof Error && <p class="answer bad">{visible(result.message)}</p>}
+        {!reply && !error && <p class="note waiting">Comparing…</p>}
+        {error && <p class="answer bad">{visible(error)}</p>}
         {(reply ? gapsOf(reply) : []).map((gap, at) => (
           <p key={at} class="answer warn">
             Incomplete: {gap}

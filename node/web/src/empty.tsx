@@ -6,21 +6,18 @@ import { useEffect } from "preact/hooks";
 import { ALL } from "./logql";
 import { ask, bounds, tenant } from "./node";
 import { answer, complete, run } from "./search";
-import { HOME } from "./send";
 import { caller, may } from "./session";
-import { shellWord } from "./shell";
+import { adminFlags, NODE, nodeFlag, shellWord, tenantFlag } from "./shell";
 import { copy } from "./toast";
 
 /** Whether the mesh has no logs at all, as far as the nodes that answer know. */
 export const isEmpty = signal(false);
 
 const PAUSE = 1000;
-const LONGEST = 30 * 86400e3;
+/** The longest range that nodes accept by default. */
+const LONGEST = 3650 * 86400e3;
 
-async function hasLogs(): Promise<boolean> {
-  const now = Date.now();
-  return (await ask<string[]>("labels", bounds([now - LONGEST, now + 600e3]))).data.length > 0;
-}
+const hasLogs = async (): Promise<boolean> => (await ask<string[]>("labels", bounds([Date.now() - LONGEST, Date.now() + 600e3]))).data.length > 0;
 
 /** Looks whether there are logs outside the range, if the first answer has none. */
 export async function checkEmpty(): Promise<void> {
@@ -38,10 +35,7 @@ export function Empty(): VNode {
     }, PAUSE);
     return () => clearInterval(timer);
   }, []);
-  const url = HOME.href.replace(/\/$/, "");
-  const address = /^http:\/\/(127\.0\.0\.1|localhost):3100$/.test(url) ? "" : ` --to ${url}`;
-  const of = tenant.value ? ` --tenant ${shellWord(tenant.value)}` : "";
-  const to = address + of;
+  const [url, to] = [NODE, nodeFlag(NODE, "to") + tenantFlag()];
   const bearer = caller.value?.authenticated ? ' -H "Authorization: Bearer $LOGMESH_TOKEN"' : "";
   const headers = bearer + (tenant.value && ` -H ${shellWord(`X-Scope-OrgID: ${tenant.value}`)}`);
   const hello = `echo "hello from $(hostname)" | logmesh push --label job=hello${to}`;
@@ -53,7 +47,7 @@ export function Empty(): VNode {
           <span class="pulse" />
           Waiting at {url}. The first line appears here as soon as it is stored.
         </p>
-        {bearer && <Credentials flags={` --node ${url}${of}`} />}
+        {bearer && <Credentials />}
         <div class="first">
           <code>{hello}</code>
           <button type="button" class="btn go" onClick={() => copy(hello, "Command")}>
@@ -64,7 +58,7 @@ export function Empty(): VNode {
           title="Or real lines"
           rows={[
             ["This host's journal", `journalctl --follow | logmesh push --label job=journal${to}`],
-            ["A file", `logmesh push /var/log/dpkg.log --label job=dpkg${to}`],
+            ["A file, dated now", `logmesh push /var/log/dpkg.log --time-format none --label job=dpkg${to}`],
             [
               "Without the binary",
               `echo "hello" | curl${headers} --data-binary @- '${url}/logmesh/v1/lines?job=hello'`,
@@ -85,15 +79,16 @@ export function Empty(): VNode {
 }
 
 /** Says how to get a token for the commands. Never shows the token of the session. */
-function Credentials({ flags }: { flags: string }): VNode {
-  const create = `logmesh token create --right push${flags}`;
-  const rows: [string, string][] = may("admin")
-    ? [["On the node's host", `export LOGMESH_TOKEN=$(${create} --token-file data/admin.token)`]]
+function Credentials(): VNode {
+  const [create, host] = [`logmesh token create --right push${tenantFlag()}${adminFlags()}`, caller.value?.host];
+  const rows: [string, string][] = host
+    ? [["On the node's host", `export LOGMESH_TOKEN=$(${create})`]]
     : [
         ["Ask an administrator for", create],
         ["Then", "export LOGMESH_TOKEN=lm_…"],
       ];
-  if (HOME.protocol === "https:") rows.unshift(["If self-signed", "export LOGMESH_CA=tls.crt CURL_CA_BUNDLE=tls.crt"]);
+  const cert = shellWord(host?.cert_file ?? "tls.crt");
+  if (NODE.startsWith("https:")) rows.unshift(["If self-signed", `export LOGMESH_CA=${cert} CURL_CA_BUNDLE=${cert}`]);
   return <Group title="Senders need a token. Shippers send it as a bearer token, or as a password" rows={rows} />;
 }
 

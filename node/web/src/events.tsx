@@ -1,7 +1,7 @@
 // The events of the mesh. Nodes record them as lines of a reserved tenant.
 
 import type { VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { usePolled } from "./asked";
 import { moment, visible } from "./format";
 import { type Line, toLine } from "./lines";
 import { addressOf, ask, type QueryData } from "./node";
@@ -13,28 +13,18 @@ const SEARCH = { query: '{service_name="logmesh"}', since: "7d" };
 const SHOWN_MAX = 50;
 const PAUSE = 3000;
 
+async function readEvents(signal: AbortSignal): Promise<[Line[], string]> {
+  const { data, complete } = await ask<QueryData>("query_range", { ...SEARCH, limit: SHOWN_MAX }, signal, TENANT);
+  const streams = data.resultType === "streams" ? data.result : [];
+  const lines = streams.flatMap(({ stream, values }) => values.map(value => toLine(stream, value))).sort((a, b) => b.time - a.time);
+  if (!complete) return [lines, "The latest events of nodes that do not answer may be missing."];
+  if (lines.length) return [lines, ""];
+  return [lines, caller.value?.selector ? "No events match the selector of your token." : "Nothing has happened in the last 7 days."];
+}
+
 export function Events(): VNode {
-  const [lines, setLines] = useState<Line[]>([]);
-  const [note, setNote] = useState("");
-  useEffect(() => {
-    const running = new AbortController();
-    const read = async () => {
-      const params = { ...SEARCH, limit: SHOWN_MAX };
-      const { data, complete } = await ask<QueryData>("query_range", params, running.signal, TENANT);
-      const streams = data.resultType === "streams" ? data.result : [];
-      const found = streams.flatMap(({ stream, values }) => values.map(value => toLine(stream, value)));
-      setLines(found.sort((a, b) => b.time - a.time));
-      if (!complete) setNote("The latest events of nodes that do not answer may be missing.");
-      else if (!found.length && caller.value?.selector) setNote("No events match the selector of your token.");
-      else setNote(found.length ? "" : "Nothing has happened in the last 7 days.");
-    };
-    const look = async () => {
-      if (!document.hidden) await read().catch(error => setNote(`The events cannot be read: ${error.message}`));
-      if (!running.signal.aborted) setTimeout(look, PAUSE);
-    };
-    look();
-    return () => running.abort();
-  }, []);
+  const { data: [lines, remark] = [[], ""], error } = usePolled(readEvents, PAUSE, null);
+  const note = error ? `The events cannot be read: ${error}` : remark;
   return (
     <section class="events" aria-label="Events">
       <header>

@@ -17,9 +17,12 @@ import { quote, withParser, withStage } from "./logql";
 import { change } from "./node";
 import { BY_MAX, isName } from "./question";
 import { readSaved } from "./saved";
+import { FIELDS } from "./savedlist";
 import { lines, place } from "./search";
+import { hasStatus } from "./send";
 import { caller, may, mayTry } from "./session";
 import { sentence } from "./translation";
+import { offerUndo } from "./versions";
 
 /** The line in the dialog; none while it is closed. */
 const example = signal<Line | null>(null);
@@ -87,12 +90,16 @@ function Captures({ line, word, close }: { line: Line; word: Word; close: () => 
   const [selector, setSelector] = useState(`{service_name=${quote(line.labels.service_name ?? "")}}`);
   const [team, setTeam] = useState("");
   const [error, setError] = useState("");
-  const take = async (capture: Capture) => {
-    const field = { name, selector, team: team.trim(), expression: expressionOf(capture, name) };
+  /** The expression that was not saved, because a field has the name. */
+  const [refused, setRefused] = useState<{ capture: Capture; name: string } | null>(null);
+  const take = async (capture: Capture, mayReplace = false) => {
+    const field = { name, selector, team: team.trim(), expression: expressionOf(capture, name), version: mayReplace ? undefined : "" };
     try {
       if (isSaved) await change("POST", "field", field).then(readSaved);
+      if (isSaved) void offerUndo(FIELDS, name, "The field is saved");
     } catch (error) {
-      return setError((error as Error).message);
+      setRefused(hasStatus(error, 409) ? { capture, name } : null);
+      return setError(hasStatus(error, 409) ? "a saved field has this name; choose another, or replace it" : (error as Error).message);
     }
     close();
     group(capture, name, isSaved);
@@ -131,6 +138,11 @@ function Captures({ line, word, close }: { line: Line; word: Word; close: () => 
             />
           )}
           {error && <span role="alert">{sentence(error)}</span>}
+          {refused?.name === name && (
+            <button type="button" class="btn box" onClick={() => take(refused.capture, true)}>
+              Replace it for all
+            </button>
+          )}
         </p>
       )}
       <p class="dim">

@@ -14,7 +14,7 @@ import { afterPaint } from "./paint";
 import { isMinor, rankOf } from "./readable";
 import { SavedList } from "./savedlist";
 import { NodeError } from "./send";
-import { bars, busy, lines, live, note, place, problem, stopped, total, untilStopped } from "./search";
+import { bars, busy, hasGrown, lines, live, note, place, problem, stopped, total, untilStopped } from "./search";
 
 /** Lines from which the names of fields are taken. */
 const SAMPLE = 400;
@@ -24,10 +24,14 @@ const COUNTED_MAX = 2000;
 
 /** The lines whose fields are listed. */
 const listed = signal<Lines | null>(null);
-/** The first of these lines. They change when the search has ended, but not while further lines arrive. */
+/** The first of these lines. They change when the search has ended and during Live, but not while someone scrolls. */
 const known = signal<readonly Line[]>([]);
 /** Whether the fields still belong to earlier lines. */
 export const isListing = signal(false);
+
+/** Milliseconds between two looks at the fields of live lines. */
+const LIVE_PAUSE = 2000;
+const beat = computed(() => hasGrown.value && live.value && Math.floor(bars.value!.range[1] / LIVE_PAUSE));
 
 // Finding the fields takes as long as drawing the lines, so it waits until these are painted.
 effect(() => {
@@ -39,7 +43,7 @@ effect(() => {
       known.value = shown?.rows.peek() ?? [];
       isListing.value = false;
     });
-  if (!shown || place.peek().tab !== "lines") return list();
+  if (!shown || beat.value || place.peek().tab !== "lines") return list();
   isListing.value = true;
   return afterPaint(list);
 });

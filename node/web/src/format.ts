@@ -1,6 +1,6 @@
 // Numbers, times and text as the page shows them. Times are in the zone of `zone.ts`.
 
-import { offset } from "./zone";
+import { offset, zoneName } from "./zone";
 
 export { isUtc, offset, zoneName } from "./zone";
 
@@ -44,10 +44,13 @@ export function moment(time: number, parts = 8): string {
 /** The longest range whose bounds have times of day. Longer ones have years instead. */
 export const TIMED_MAX = 28 * DAY;
 
-/** Returns the bounds of a range. */
+/** Returns the bounds of a range, so that they mean the same when they are typed. */
 export function between(from: number, to: number, parts = to - from < DAY ? 8 : 5): string {
   if (to - from > TIMED_MAX) return `${dayWithYear(from)} – ${dayWithYear(to)}`;
-  return `${moment(from, parts)} – ${date(from) === date(to) ? "" : `${day(to)} `}${clock(to, parts)}`;
+  const isOneDay = date(from) === date(to);
+  const first = from > Date.now() || Date.now() - from > RECENT ? dayWithYear(from) : isOneDay && date(from) === date(Date.now()) ? "" : day(from);
+  const zone = (time: number) => (offset(from) === offset(to) ? "" : ` ${zoneName(time)}`);
+  return `${first} ${clock(from, parts)}${zone(from)} – ${isOneDay ? "" : `${day(to)} `}${clock(to, parts)}${zone(to)}`.trim();
 }
 
 /** Returns a length of time in at most two units, such as "6 min 20 s". */

@@ -7,7 +7,7 @@ import { axis, pen, theme, useWidth } from "./canvas";
 import { chooseLevels, chosenLevels } from "./filter";
 import { count, length, moment } from "./format";
 import { GROUPS, type Group } from "./lines";
-import { type Bars, bars, go, late, missing, place, select, volume, within } from "./search";
+import { type Bars, bars, counted, go, late, missing, place, select, volume, within } from "./search";
 import type { Range } from "./time";
 
 /** The bar under the cursor. The legend shows its numbers, so that nothing hides the data. */
@@ -143,7 +143,7 @@ function brush(shown: Bars | null, width: number): Record<string, (event: never)
     const bar = Math.min(1, Math.max(0, (event.clientX - left) / width)) * bars.length;
     return range[0] + Math.round(bar) * step;
   };
-  const between = (a: number, b: number): Range => [Math.min(a, b), Math.max(a, b)];
+  const between = (a: number, b: number): Range => [Math.min(a, b), Math.min(range[1], Math.max(a, b))];
   const finish = () => {
     const next = drawn.value;
     drawn.value = null;
@@ -200,7 +200,7 @@ export function Levels(): VNode {
   const at = pointed.value;
   const isCounted = shown && shown.progress > 0;
   const bar = isCounted && at !== null && at >= firstCounted(shown) ? shown.bars[at] : null;
-  const numbers = bar ?? (shown && within(shown, drawn.value ?? place.value.selection));
+  const numbers = bar ?? (shown && drawn.value ? within(shown, drawn.value) : counted.value);
   const limited = chosenLevels();
   return (
     <section class="levels" aria-label="Levels">
@@ -226,7 +226,7 @@ export function Levels(): VNode {
           >
             <i class={`fill ${fillOf(group)}`} />
             <span>{name}</span>
-            <span>{isCounted ? count(n) : ""}</span>
+            <span>{isCounted && numbers ? count(n) : ""}</span>
           </button>
         );
       })}

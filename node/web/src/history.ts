@@ -1,6 +1,7 @@
-// Recent and saved queries. Only this browser stores them.
+// Recent and saved queries. Only this browser stores them, and only their user gets them.
 
 import { signal } from "@preact/signals";
+import { store, stored } from "./storage";
 import { asText } from "./words";
 
 /** Queries, the latest first. Above `max`, the oldest is dropped. */
@@ -8,7 +9,7 @@ class Queries {
   readonly all = signal<readonly string[]>([]);
 
   constructor(
-    private readonly key: string,
+    readonly key: string,
     private readonly max: number,
   ) {
     this.load();
@@ -24,25 +25,25 @@ class Queries {
     this.store(this.all.value.filter(other => other !== query));
   }
 
-  private load(): void {
-    try {
-      const stored = JSON.parse(localStorage.getItem(this.key) ?? "[]") as (string | [question: string])[];
-      // A bare string was stored in the grammar without stages.
-      this.all.value = stored.map(entry => (typeof entry === "string" ? asText(entry) : String(entry)));
-    } catch {
-      // Without storage, the list begins empty.
-    }
+  load(): void {
+    const entries = JSON.parse(stored(this.key) ?? "[]") as (string | [question: string])[];
+    // A bare string was stored in the grammar without stages.
+    this.all.value = entries.map(entry => (typeof entry === "string" ? asText(entry) : String(entry)));
   }
 
   private store(queries: string[]): void {
     this.all.value = queries;
-    try {
-      localStorage.setItem(this.key, JSON.stringify(queries.map(query => [query])));
-    } catch {
-      // The list lasts until the page is closed.
-    }
+    store(this.key, JSON.stringify(queries.map(query => [query])));
   }
 }
 
 export const recent = new Queries("logmesh.queries", 30);
 export const saved = new Queries("logmesh.saved", 500);
+
+/** Forgets the recent queries of a user, and puts the saved ones aside until that user returns. */
+export function handOver(from: string, to: string): void {
+  store(`${saved.key}:${from}`, stored(saved.key));
+  store(saved.key, stored(`${saved.key}:${to}`));
+  store(recent.key, null);
+  for (const list of [recent, saved]) list.load();
+}

@@ -1,15 +1,15 @@
 // All hosts of a mesh that has forwarders. There can be tens of thousands, so only the first rows are in the document.
 
-import { signal } from "@preact/signals";
 import type { VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
+import { usePolled } from "./asked";
 import { overviewOf } from "./dashboards/address";
 import { BoardLink } from "./dashboards/link";
 import { FindBar } from "./findbar";
 import { bytes, count, length, plural, visible } from "./format";
 import { getJson } from "./node";
 import type * as api from "./openapi";
-import { Command } from "./shell";
+import { adminFlags, Command } from "./shell";
 import { useSorting } from "./sorting";
 
 type Host = api.Answers["GET hosts"][number];
@@ -48,8 +48,6 @@ const ROWS_MORE = 200;
 /** Milliseconds between two requests. The list of a large mesh has megabytes. */
 const PAUSE = 10_000;
 
-const hosts = signal<readonly Listed[] | null>(null);
-const failure = signal("");
 const collator = new Intl.Collator("en", { numeric: true });
 
 /** Within a state, hosts with notes come first. */
@@ -65,36 +63,17 @@ function toListed(host: Host): Listed {
   return { ...host, text: text.toLowerCase() };
 }
 
-async function load(stop: AbortSignal): Promise<void> {
-  try {
-    const found = await getJson<Host[]>("logmesh/v1/hosts", stop);
-    hosts.value = found.map(toListed).sort((a, b) => collator.compare(a.name, b.name));
-    failure.value = "";
-  } catch (error) {
-    if (!stop.aborted) failure.value = (error as Error).message;
-  }
-}
+const readHosts = async (stop: AbortSignal): Promise<Listed[]> =>
+  (await getJson<Host[]>("logmesh/v1/hosts", stop)).map(toListed).sort((a, b) => collator.compare(a.name, b.name));
 
 /** Sorts the hosts. `Table` filters them, so that typing sorts nothing. */
 export function Hosts(): VNode {
   const { sort, head } = useSorting(STATE_COLUMN, false);
-  useEffect(() => {
-    const controller = new AbortController();
-    let timer = 0;
-    const look = async () => {
-      if (!document.hidden) await load(controller.signal);
-      if (!controller.signal.aborted) timer = window.setTimeout(look, PAUSE);
-    };
-    void look();
-    return () => {
-      controller.abort();
-      clearTimeout(timer);
-    };
-  }, []);
-  const sorted = hosts.value && sort(hosts.value, (host, at) => COLUMNS[at].value(host) ?? undefined);
+  const { data, error } = usePolled(readHosts, PAUSE, null);
+  const sorted = data && sort(data, (host, at) => COLUMNS[at].value(host) ?? undefined);
   return (
     <section class="hosts" aria-label="Hosts">
-      {failure.value && <p class="answer warn">The list of hosts is not current: {failure.value}</p>}
+      {error && <p class="answer warn">The list of hosts is not current: {error}</p>}
       {sorted?.some(({ role, state }) => role === "forwarder" && isLacking(state)) && <Advice />}
       {sorted && <Table sorted={sorted} heads={COLUMNS.map(({ title, kind }, at) => head(at, title, kind))} />}
     </section>
@@ -107,7 +86,7 @@ const Advice = (): VNode => (
       <b>A forwarder that is late or silent keeps its logs, and sends them when it can.</b>
     </p>
     <Command text="logmesh status">on its host says why it does not.</Command>
-    <Command text="logmesh hosts revoke NAME">if the host is gone for good. Answers then no longer mention it.</Command>
+    <Command text={`logmesh hosts revoke NAME${adminFlags()}`}>if the host is gone for good. Answers then no longer mention it.</Command>
   </div>
 );
 

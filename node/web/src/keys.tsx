@@ -13,7 +13,7 @@ import type { Line } from "./lines";
 import { togglePatterns } from "./patterns";
 import { focusQuery } from "./query";
 import { openRange } from "./range";
-import { busy, go, live, newestFirst, place, select, showTab, stop, wrap } from "./search";
+import { busy, go, leaveLine, live, place, select, showTab, stop, turnOrder, wrap } from "./search";
 import { openDownload } from "./toolbar";
 import { switchZone } from "./zone";
 
@@ -105,7 +105,7 @@ const IN_LOGS: Record<string, () => unknown> = {
   A: alertOnThis,
   D: addToDashboard,
   s: openDownload,
-  o: () => (newestFirst.value = !newestFirst.value),
+  o: turnOrder,
   w: () => (wrap.value = !wrap.value),
 };
 
@@ -128,13 +128,10 @@ function back(): void {
   else if (place.value.tab === "patterns") togglePatterns();
   else if (place.value.tab === "chart") showTab("lines");
   else if (line && opened.value.has(line)) toggle(line);
-  else if (live.value) live.value = false;
+  else if (live.value) toggleLive();
   else if (place.value.selection) select(null);
-  else if (place.value.line) {
-    // The browser needs a moment, and the next press must not go back twice.
-    place.value = { ...place.value, line: null };
-    history.back();
-  } else stop();
+  else if (place.value.line) leaveLine();
+  else stop();
 }
 
 /** Tab enters a group once; arrows move within it. */

@@ -256,6 +256,13 @@ export class Lines {
     return fresh;
   }
 
+  /** Moves the start of the range forward. */
+  dropBefore(from: number): void {
+    this.range = [Math.max(from, this.range[0]), Math.max(from, this.range[1])];
+    if (this.rows.value[0]?.time < from && !this.hasNewer.value)
+      [this.rows.value, this.hasOlder.value] = [this.rows.value.filter(({ time }) => time >= from), false];
+  }
+
   private keep(rows: Line[], end: -1 | 1, max = KEPT_MAX.lines): void {
     const n = fitting(rows, end, max, Math.min(PAGE, this.pageMax));
     if (n < rows.length) (end < 0 ? this.hasNewer : this.hasOlder).value = true;

@@ -7,10 +7,10 @@ import { cellsOf, CHARACTER, chosen, hasDays, shape, taken, template, Titles } f
 import { Detail } from "./detail";
 import { clock, count, day } from "./format";
 import { groupOf, type Line } from "./lines";
-import { follow, isPaused, unseen } from "./live";
+import { isPaused, unseen } from "./live";
 import { NothingFound } from "./nothing";
 import { usePainted } from "./paint";
-import { answer, busy, isReading, isTarget, lines, live, newestFirst, place, readFrom, report, wrap } from "./search";
+import { answer, busy, isReading, isTarget, lines, live, newestFirst, place, readFrom, report, run, wrap } from "./search";
 import { textOfLine } from "./text";
 import { say } from "./toast";
 import { Gap, trace, TraceSummary } from "./trace";
@@ -159,7 +159,7 @@ export const step = (by: number): void => goTo(active.value ? rows.value.indexOf
 export async function goToEnd(isLast: boolean): Promise<void> {
   const isNewest = isLast !== newestFirst.value;
   const hasMore = isNewest ? lines.value?.hasNewer : lines.value?.hasOlder;
-  if (hasMore?.value && live.value && isNewest) await follow();
+  if (hasMore?.value && live.value && isNewest) await run();
   else if (hasMore?.value) await readFrom(isNewest ? "newest" : "oldest").catch(report);
   goTo(isLast ? rows.value.length - 1 : 0);
 }

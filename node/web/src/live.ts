@@ -1,14 +1,14 @@
-// Follows new lines over a WebSocket and adds them to the answer.
+// Follows new lines over a WebSocket and adds them to the answer. After an interruption, a new search fills the gap.
 
-import { batch, effect, signal } from "@preact/signals";
-import { groupOf, type Line, toLine } from "./lines";
+import { batch, computed, effect, signal, untracked } from "@preact/signals";
+import { groupOf, type Line, type Lines, toLine } from "./lines";
+import { silentSince } from "./members";
 import { addressOf, type Completeness, completenessOf, ENCODING, type Stream, tenant } from "./node";
 import { subprotocolOf } from "./oidc";
 import { withHidden } from "./saved";
-import { answer, type Bars, bars, busy, go, lines, live, place, problem, run, said, stopped } from "./search";
-import { NodeError } from "./send";
+import { adjust, answer, type Bars, bars, busy, go, hasGrown, isReading, lines, live, place, problem, run, said, stopped } from "./search";
 import { currentToken } from "./session";
-import { nanos, rangeOf } from "./time";
+import { nanos } from "./time";
 import { translateLasting } from "./words";
 
 /** Whether the list stays where it is, because someone has scrolled away from the newest line or opened one. */
@@ -19,6 +19,8 @@ export const unseen = signal(0);
 export const dropped = signal(0);
 /** New lines per second, over the last seconds. */
 export const rate = signal(0);
+/** Why the last connection has ended. Empty once the next one is open. */
+export const interruption = signal("");
 
 interface Frame extends Completeness {
   streams: Stream[] | null;
@@ -27,41 +29,58 @@ interface Frame extends Completeness {
 
 /** Most lines that wait for the next update. Timers are slow in a hidden tab, so more cause an update at once. */
 const WAITING_MAX = 5000;
-/** Pause between two updates of the page. */
+/** Pause between two updates of the page, and before the first attempt to connect again. */
 const PAUSE = 500;
+/** The longest pause between two attempts. After a connection that has lasted as long, they are short again. */
+const RETRY_MAX = 30_000;
 
-let socket: WebSocket | null = null;
-
-export async function follow(): Promise<void> {
-  if (!("since" in place.value.span) || place.value.selection || place.value.line)
-    await go({ span: { since: 15 * 60e3 } });
-  else await run();
-  const token = await currentToken();
-  // New lines can come from streams that the range lacks.
-  const lasting = place.value.words && !problem.value && (await translateLasting(place.value, rangeOf(place.value.span)));
-  const current = answer.value?.lines;
-  if (!current || problem.value || busy.value || stopped.value) return;
-  const rows = current.rows.value;
-  const start = rows.length ? rows[rows.length - 1].ns : nanos(current.range[1]);
-  live.value = true;
-  dropped.value = 0;
-  connect(withHidden(lasting ? lasting.query : current.query), start, token);
+export function toggleLive(): void {
+  const { span } = place.value;
+  if (!live.value) go({ live: true, span: "since" in span ? span : { since: 15 * 60e3 } });
+  // A new search would take away the lines that someone reads.
+  else if (isReading.value) adjust({ live: false });
+  else go({ live: false });
 }
 
-function connect(query: string, start: string, token?: string): void {
+const followed = computed(() => live.value && !busy.value && !problem.value && !stopped.value && answer.value?.lines);
+let retry = PAUSE;
+
+effect(() => {
+  const all = followed.value;
+  if (!all) return;
+  const [running, begun] = [new AbortController(), Date.now()];
+  const again = (reason: string) => {
+    if (running.signal.aborted) return;
+    interruption.value = reason;
+    retry = Date.now() - begun > RETRY_MAX ? PAUSE : Math.min(RETRY_MAX, 2 * retry);
+    setTimeout(() => running.signal.aborted || run(), retry);
+  };
+  untracked(() => follow(all, running.signal)).then(again, error => again(error.message));
+  return () => running.abort();
+});
+
+effect(() => {
+  if (!live.value) [interruption.value, retry] = ["", PAUSE];
+  if (!live.value || !isPaused.value) unseen.value = 0;
+});
+
+/** Adds new lines until the connection ends, and returns why it has. */
+async function follow(all: Lines, signal: AbortSignal): Promise<string> {
+  const token = await currentToken();
+  // New lines can come from streams that the range lacks.
+  const { query } = place.value.words ? await translateLasting(place.value, all.range, signal) : all;
+  signal.throwIfAborted();
+  const start = all.rows.value.at(-1)?.ns ?? nanos(all.range[1]);
   const headers = { tenant: tenant.value || undefined, encoding_flags: ENCODING };
-  const url = addressOf("loki/api/v1/tail", { query, start, limit: WAITING_MAX, ...headers });
+  const url = addressOf("loki/api/v1/tail", { query: withHidden(query), start, limit: WAITING_MAX, ...headers });
   url.protocol = url.protocol.replace("http", "ws");
   // A page can set no other header of a WebSocket, and a token in the URL would appear in the logs of proxies.
-  const mine = (socket = new WebSocket(url, token ? ["logmesh", subprotocolOf(token)] : []));
+  const socket = new WebSocket(url, token ? ["logmesh", subprotocolOf(token)] : []);
   const waiting: Line[] = [];
   // A request for more lines decides whether the new ones connect to the list, so they wait for it.
-  const update = () => {
-    if (socket !== mine || !live.value || lines.value?.loading) return;
-    for (const { ns } of waiting) if (ns > start) start = ns;
-    show(waiting.splice(0));
-  };
-  const timer = setInterval(update, PAUSE);
+  const update = () => signal.aborted || lines.value?.loading || show(all, waiting.splice(0));
+  let [timer, cause] = [0, "the node refuses the connection, or a proxy does not forward WebSockets"];
+  socket.onopen = () => ([interruption.value, dropped.value, cause] = ["", 0, "the connection has ended"]);
   socket.onmessage = ({ data }) => {
     const frame: Frame = JSON.parse(data);
     said.value = [completenessOf(frame)];
@@ -70,38 +89,30 @@ function connect(query: string, start: string, token?: string): void {
       for (const value of values) waiting.push(toLine(stream, value));
     if (waiting.length > WAITING_MAX) update();
   };
-  socket.onclose = async ({ reason }) => {
+  return new Promise<string>(end => {
+    // A connection can die without closing.
+    timer = window.setInterval(() => (silentSince.value ? end(cause) : update()), PAUSE);
+    socket.onclose = ({ reason }) => end(reason || cause);
+    signal.addEventListener("abort", () => end(""));
+  }).finally(() => {
     clearInterval(timer);
-    update();
-    const renewed = await currentToken();
-    if (socket !== mine || !live.value) return;
-    // The node ends a tail when its token expires.
-    if (renewed && renewed !== token) return connect(query, start, renewed);
-    live.value = false;
-    problem.value = new NodeError(reason || "This node has ended the connection", 0);
-  };
+    socket.close();
+  });
 }
-
-export const toggleLive = (): void => {
-  if (live.value) live.value = false;
-  else follow().catch(error => (problem.value = error));
-};
-
-effect(() => {
-  if (!live.value) socket?.close();
-  if (!live.value || !isPaused.value) unseen.value = 0;
-});
 
 let arrivals: [time: number, n: number][] = [];
 
-function show(fresh: Line[]): void {
+function show(all: Lines, fresh: Line[]): void {
   const now = Date.now();
   arrivals = arrivals.filter(([time]) => now - time < 5000).concat([[now, fresh.length]]);
   batch(() => {
     rate.value = arrivals.reduce((sum, [, n]) => sum + n, 0) / 5;
-    const added = lines.value?.add(fresh, isPaused.value) ?? [];
+    const added = all.add(fresh, isPaused.value);
+    if (lines.value !== all) lines.value?.add(added, isPaused.value);
     if (isPaused.value) unseen.value += added.length;
+    if (added.length) hasGrown.value = true;
     if (bars.value) bars.value = move(bars.value, added, now);
+    if (bars.value && !isPaused.value) all.dropBefore(bars.value.range[0]);
   });
 }
 

@@ -35,6 +35,7 @@ import {
   busy,
   complete,
   go,
+  listing,
   type Place,
   place,
   problem,
@@ -45,9 +46,11 @@ import {
 import { hasStatus } from "./send";
 import { resume, session } from "./session";
 import { SignIn } from "./signin";
+import { store, stored } from "./storage";
 import { Toast } from "./toast";
 import { Toolbar, Unseen } from "./toolbar";
 import { Translation } from "./translation";
+import { ShelfHistory } from "./versions";
 import { Views } from "./views";
 import { canSwitchZone, otherZoneName, switchZone, zoneName } from "./zone";
 
@@ -157,7 +160,7 @@ function Logs(): VNode {
           <Graph />
         </main>
       ) : (
-        <main class={`logs${problem.value ? " stale" : ""}`} aria-busy={busy.value > 0 || isListing.value}>
+        <main class={`logs${problem.value ? " stale" : ""}`} aria-busy={busy.value > 0 || listing.value > 0 || isListing.value}>
           <h1 class="sr">Logs</h1>
           <Levels />
           <Histogram />
@@ -189,6 +192,7 @@ const Page = (): VNode => (
     <AlertDialog />
     <AddDialog />
     <KeepDialog />
+    <ShelfHistory />
     <Toast />
   </>
 );
@@ -197,24 +201,14 @@ const THEME = "logmesh.theme";
 const dark = matchMedia("(prefers-color-scheme: dark)");
 
 function chooseTheme(): void {
-  let chosen: string | null = null;
-  try {
-    chosen = localStorage.getItem(THEME);
-  } catch {
-    // Without storage, the page follows the system.
-  }
+  const chosen = stored(THEME);
   theme.value = chosen === "dark" || chosen === "light" ? chosen : dark.matches ? "dark" : "light";
 }
 
 /** Changes the theme. The choice is forgotten when it is that of the system again. */
 function switchTheme(): void {
   theme.value = theme.value === "dark" ? "light" : "dark";
-  try {
-    if ((theme.value === "dark") === dark.matches) localStorage.removeItem(THEME);
-    else localStorage.setItem(THEME, theme.value);
-  } catch {
-    // The choice lasts until the page is closed.
-  }
+  store(THEME, (theme.value === "dark") === dark.matches ? null : theme.value);
 }
 
 const RETRY_PAUSE = 2000;

@@ -1,8 +1,7 @@
 // The mesh: its nodes, their copies, and what to do if something is wrong. The page changes nothing; it shows commands.
 
-import { signal } from "@preact/signals";
 import type { VNode } from "preact";
-import { useEffect } from "preact/hooks";
+import { usePolled } from "./asked";
 import { Delivery } from "./delivery";
 import { Events } from "./events";
 import { bytes, count, length, plural, share } from "./format";
@@ -12,33 +11,22 @@ import { getJson, type Member, nameOf } from "./node";
 import { isAnswering, isForwarder, namesOf, silentSince } from "./members";
 import { Nodes, used } from "./nodes";
 import type * as api from "./openapi";
-import { Command } from "./shell";
+import { adminFlags, Command } from "./shell";
 import { type Collection, Sources } from "./sources";
 import { type Figure, Summary } from "./summary";
 
 type Status = Narrow<api.Answers["GET status"], { collect: Collection | null; members: Member[] }>;
 
-const status = signal<Status | null>(null);
 const PAUSE = 2000;
 
+async function readStatus(): Promise<Status> {
+  const status = await getJson<Status>("logmesh/v1/status", AbortSignal.timeout(5000));
+  isForwarder.value = !!status.forwarding;
+  return status;
+}
+
 export function Mesh(): VNode {
-  useEffect(() => {
-    let timer = 0;
-    const look = async () => {
-      if (!document.hidden)
-        await getJson<Status>("logmesh/v1/status", AbortSignal.timeout(5000)).then(
-          found => {
-            status.value = found;
-            isForwarder.value = !!found.forwarding;
-          },
-          () => undefined,
-        );
-      timer = window.setTimeout(look, PAUSE);
-    };
-    look();
-    return () => clearTimeout(timer);
-  }, []);
-  const shown = status.value;
+  const shown = usePolled(readStatus, PAUSE, null).data;
   return (
     <main class="mesh">
       <h1 class="sr">Mesh</h1>
@@ -128,8 +116,14 @@ function Away({ members }: { members: Member[] }): VNode | null {
         {away.every(({ clean }) => clean) && `${one ? "It was" : "They were"} stopped cleanly, so nothing is missing. `}
         Only if {one ? "its" : "a"} disk is lost, do one of these:
       </p>
-      <Command text={`logmesh run --replace ${name}`}>on a new host, which takes its place. Less data moves.</Command>
-      <Command text={`logmesh forget ${name}`}>
+      <p>
+        Add <code>replace = "{name}"</code> to the section <code>[node]</code> of a new host, and{" "}
+        <a href="manual/guides/operating#replace-a-lost-host" target="_blank">
+          let it join
+        </a>
+        . It takes the place of the lost one, so less data moves.
+      </p>
+      <Command text={`logmesh forget ${name}${adminFlags()}`}>
         if there is no new host. The other nodes restore the copies, and it can no longer be replaced.
       </Command>
     </section>
@@ -144,7 +138,7 @@ function GivenUp({ members }: { members: Member[] }): VNode | null {
       <p>
         <b>The mesh has given up {namesOf(lost)}.</b> Answers are incomplete until each returns or is forgotten.
       </p>
-      <Command text={`logmesh forget ${lost.length > 1 ? "NAME" : argumentFor(lost[0], members)}`}>
+      <Command text={`logmesh forget ${lost.length > 1 ? "NAME" : argumentFor(lost[0], members)}${adminFlags()}`}>
         if it will not return.
       </Command>
     </section>

@@ -3,30 +3,19 @@
 import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { Popover } from "./picker";
+import { store, stored } from "./storage";
 
 const RARE = ["experiments", "quality"] as const;
 type Rare = (typeof RARE)[number];
 
 const keyOf = (feature: Rare): string => `logmesh.used.${feature}`;
 
-function wasUsed(feature: Rare): boolean {
-  try {
-    return !!localStorage.getItem(keyOf(feature));
-  } catch {
-    return false;
-  }
-}
-
-const unused = signal<string[]>(RARE.filter(feature => !wasUsed(feature)));
+const unused = signal<string[]>(RARE.filter(feature => !stored(keyOf(feature))));
 
 export function markUsed(feature: Rare): void {
   if (!unused.value.includes(feature)) return;
   unused.value = unused.value.filter(other => other !== feature);
-  try {
-    localStorage.setItem(keyOf(feature), "true");
-  } catch {
-    // The feature stays in sight until the page is closed.
-  }
+  store(keyOf(feature), "true");
 }
 
 /** Returns whether an option is in the menu. The chosen one never is. */

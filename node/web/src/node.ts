@@ -3,7 +3,7 @@
 import { signal } from "@preact/signals";
 import type { Narrow, Present } from "./narrow";
 import type * as api from "./openapi";
-import { HOME, NodeError, send } from "./send";
+import { hasStatus, HOME, NodeError, send } from "./send";
 import { withToken } from "./session";
 import type { Range } from "./time";
 import { nanos, parseTime } from "./time";
@@ -90,7 +90,11 @@ export async function request(
   Object.assign(headers, options.headers);
   const address = addressOf(path, params);
   const form = options.method === "POST" && !options.body ? new URLSearchParams(address.search) : undefined;
-  return withToken(token => send(form ? path : address, { body: form, ...options, headers }, token));
+  return withToken(token => send(form ? path : address, { body: form, ...options, headers }, token)).catch(error => {
+    // Queries have a signal, and changes have none.
+    const isInDoubt = options.method && !options.signal && hasStatus(error, 0, 502, 504);
+    throw isInDoubt ? new NodeError("the node has not answered, so the change may be saved or not", 0) : error;
+  });
 }
 
 export async function getJson<T>(path: string, signal?: AbortSignal): Promise<T> {
@@ -112,6 +116,10 @@ export const change = (method: "POST" | "DELETE", path: string, params: Params):
 /** Sends a query to one of the routes under `/logmesh/v1`. */
 export const askOwn = <T>(path: string, params: Params, signal?: AbortSignal): Promise<Reply<T>> =>
   request(`logmesh/v1/${path}`, params, { signal }).then(readReply<T>);
+
+/** Lets the node read a time range or an amount. */
+export const readTyped = async (params: Params, signal?: AbortSignal): Promise<api.Answers["GET typed"]> =>
+  (await askOwn<api.Answers["GET typed"]>("typed", params, signal)).data;
 
 export async function readReply<T>(response: Response): Promise<Reply<T>> {
   const body = await response.json();

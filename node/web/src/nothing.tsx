@@ -5,7 +5,7 @@ import { useEffect, useState } from "preact/hooks";
 import { summarise } from "./fields";
 import { moment, plural, visible } from "./format";
 import { Lines } from "./lines";
-import { filtersOf, labelName } from "./logql";
+import { filtersOf, labelName, selector } from "./logql";
 import { ask, askOwn, bounds, type Sample } from "./node";
 import type * as api from "./openapi";
 import { plain } from "./readable";
@@ -28,6 +28,12 @@ const WIDER: [number, string][] = [
   [1, "in the last 24 hours"],
   [7, "in the last 7 days"],
   [30, "in the last 30 days"],
+];
+/** The same for whole streams that have no line in those. Counting them reads no lines. */
+const WIDEST: [number, string][] = [
+  [90, "in the last 90 days"],
+  [365, "in the last 365 days"],
+  [3650, "in the last 10 years"],
 ];
 
 export function NothingFound(): VNode {
@@ -155,10 +161,10 @@ function aboutFilters(range: Range, signal: AbortSignal): Promise<Hint[]> {
   );
 }
 
-async function aboutRange(query: string, [from, to]: Range, signal: AbortSignal): Promise<Hint[]> {
-  const now = Date.now();
+async function aboutRange(query: string, range: Range, signal: AbortSignal, wider = WIDER): Promise<Hint[]> {
+  const [now, [from, to]] = [Date.now(), range];
   const hints = await withLines(
-    WIDER.filter(([days]) => days * 86400e3 > to - from).map(async ([days, text]) => {
+    wider.filter(([days]) => days * 86400e3 > to - from).map(async ([days, text]) => {
       const since = days * 86400e3;
       return {
         lines: await countLines(query, [now - since, now], signal),
@@ -168,6 +174,7 @@ async function aboutRange(query: string, [from, to]: Range, signal: AbortSignal)
       };
     }),
   );
+  if (!hints.length && wider === WIDER && selector(query) === query) return aboutRange(query, range, signal, WIDEST);
   // A longer range is offered only if it has more than the shorter one.
   return hints.filter(({ lines }, at) => lines > (hints[at - 1]?.lines ?? 0));
 }

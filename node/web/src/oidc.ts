@@ -30,7 +30,7 @@ export const findProvider = async (): Promise<Provider | null> =>
 export async function visitProvider({ url, client_id, scope }: Provider, mustAsk: boolean): Promise<void> {
   if (!isSecureContext) throw new Error("Open this page with https:// to sign in with the provider");
   const [state, nonce, code_verifier] = [random(), random(), random()];
-  sessionStorage.setItem(ATTEMPT, JSON.stringify({ state, nonce, code_verifier, from: location.href }));
+  sessionStorage.setItem(ATTEMPT, JSON.stringify({ state, nonce, code_verifier, from: location.href, entry: history.state }));
   const digest = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(code_verifier));
   const challenge = { code_challenge: base64url(new Uint8Array(digest)), code_challenge_method: "S256" };
   const params = { response_type: "code", client_id, scope, redirect_uri: HOME.href, state, nonce, ...challenge };
@@ -46,9 +46,9 @@ export async function visitProvider({ url, client_id, scope }: Provider, mustAsk
 export async function returnFromProvider(): Promise<Tokens | null> {
   const params = new URLSearchParams(location.search);
   if (!params.has("state")) return null;
-  const { state, nonce, code_verifier, from = HOME } = JSON.parse(sessionStorage.getItem(ATTEMPT) ?? "{}");
+  const { state, nonce, code_verifier, from = HOME, entry } = JSON.parse(sessionStorage.getItem(ATTEMPT) ?? "{}");
   sessionStorage.removeItem(ATTEMPT);
-  history.replaceState(null, "", from);
+  history.replaceState(entry, "", from);
   // Otherwise, a link could sign its reader in to the account of an attacker.
   if (params.get("state") !== state) return null;
   const code = params.get("code");

@@ -8,7 +8,7 @@ import { count, moment, plural, visible } from "./format";
 import { focusActive } from "./list";
 import { quote, withStage } from "./logql";
 import { ask, bounds, type Reply } from "./node";
-import { type Answer, answer, note, place, showTab, untilStopped } from "./search";
+import { type Answer, answer, fits, note, place, showTab, untilStopped } from "./search";
 import { type Range, stepOf } from "./time";
 
 interface Pattern {
@@ -21,14 +21,22 @@ const SHOWN_MAX = 200;
 /** A pattern is new if, at its later rate, at least this many lines would have come before its first. */
 const EXPECTED_MIN = 20;
 
-const found = signal<{ of: Answer; patterns: Pattern[]; error?: string } | null>(null);
-const current = computed(() => (found.value?.of === answer.value ? found.value : null));
+/** Most characters of the patterns that a filter excludes, which are part of an address. */
+const EXCLUDED_MAX = 4000;
+
+/** The range in which the nodes find the patterns: the whole one, unless its samples cannot count the selection. */
+const mined = computed((): Range | undefined => {
+  const [range, { selection }] = [answer.value?.range, place.value];
+  return range && selection && !fits(selection, range, stepOf(range[1] - range[0]), 0) ? selection : range;
+});
+const found = signal<{ of: Answer; range: Range; patterns: Pattern[]; error?: string } | null>(null);
+const current = computed(() => (found.value?.of === answer.value && found.value?.range === mined.value ? found.value : null));
 
 /** The patterns of the selection; none until the nodes have answered. */
 export const patterns = computed(() => {
   if (!current.value || current.value.error) return null;
-  const { of, patterns } = current.value;
-  return rankPatterns(patterns, of.range, place.value.selection ?? of.range);
+  const { range, patterns } = current.value;
+  return rankPatterns(patterns, range, place.value.selection ?? range);
 });
 
 export interface Ranked extends Pattern {
@@ -66,32 +74,32 @@ export function togglePatterns(): void {
 }
 
 function load(): (() => void) | void {
-  const of = answer.value;
+  const [of, range] = [answer.value, mined.value!];
   if (!of?.lines || patterns.value) return;
   const controller = untilStopped();
   found.value = null;
-  askPatterns(of.query, of.range, controller.signal).then(
+  askPatterns(of.query, range, controller.signal).then(
     reply => {
       note(reply);
-      found.value = { of, patterns: reply.data };
+      found.value = { of, range, patterns: reply.data };
     },
-    error => (found.value = { of, patterns: [], error: controller.signal.aborted ? "stopped" : error.message }),
+    error => (found.value = { of, range, patterns: [], error: controller.signal.aborted ? "stopped" : error.message }),
   );
   return () => controller.abort();
 }
 
 export function Patterns(): VNode {
-  useEffect(load, [answer.value]);
+  useEffect(load, [answer.value, mined.value]);
   const all = patterns.value;
   const error = current.value?.error;
   return (
     <section class="patterns" id="patterns" aria-label="Patterns" tabIndex={0}>
       <div class="pattern titles" aria-hidden="true">
         <span class="num">Lines</span>
-        <span class="wide">Over the whole range</span>
+        <span class="wide">Over time</span>
         <span>Pattern</span>
       </div>
-      {all && <PatternList patterns={all} range={answer.value!.range} filter={filter} />}
+      {all && <PatternList patterns={all} range={mined.value!} filter={filter} />}
       {!all && (
         <p class="note">{error ? `No patterns: ${error}.` : "The nodes are reading all lines of the range …"}</p>
       )}
@@ -134,12 +142,27 @@ export const PatternList = ({ patterns, range, filter }: ListProps): VNode => (
   </>
 );
 
-/** Adds the filter for a pattern. It would read <name> as a capture, and does not allow two in a row. */
-export const withPattern = (query: string, op: "|>" | "!>", pattern: string): string =>
-  withStage(query, `${op} ${quote(pattern.replace(/(<[A-Za-z_]\w*>)+/g, "<_>"))}`);
+/** Adds the filter for a pattern. `<_>` stands for any text there, so the narrower ones of `all`, which have their own rows, are excluded. */
+export function withPattern(query: string, op: "|>" | "!>", pattern: string, all: Pattern[]): string {
+  const narrower = op === "|>" ? all.map(it => it.pattern).filter(other => other !== pattern && covers(pattern, other)) : [];
+  // A filter would read <name> as a capture, and does not allow two in a row.
+  const text = (pattern: string) => quote(pattern.replace(/(<[A-Za-z_]\w*>)+/g, "<_>"));
+  let characters = 0;
+  const excluded = narrower.filter(({ length }) => (characters += length) <= EXCLUDED_MAX);
+  return [`${op} ${text(pattern)}`, ...excluded.map(other => `!> ${text(other)}`)].reduce(withStage, query);
+}
+
+/** Returns whether a pattern matches the text of another. */
+function covers(pattern: string, other: string): boolean {
+  const [first, ...rest] = pattern.split("<_>");
+  const [last, end] = [rest.pop(), (at: number, part: string) => (at < 0 || !other.includes(part, at) ? -1 : other.indexOf(part, at) + part.length)];
+  const at = rest.reduce(end, other.startsWith(first) ? first.length : -1);
+  return last !== undefined && at >= 0 && other.slice(at).endsWith(last);
+}
 
 async function filter(op: "|>" | "!>", pattern: string): Promise<void> {
-  await refine({ query: withPattern(place.value.query, op, pattern), tab: op === "|>" ? "lines" : "patterns" });
+  const query = withPattern(place.value.query, op, pattern, current.value!.patterns);
+  await refine({ query, tab: op === "|>" ? "lines" : "patterns" });
   if (op === "|>") focusActive();
   else document.getElementById("patterns")?.focus();
 }

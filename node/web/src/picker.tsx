@@ -55,6 +55,30 @@ export function Popover({ class: kind, label, name, width, onOpen, children }: P
   );
 }
 
+interface ConfirmProps {
+  label: string;
+  /** The name of the thing, if the label lacks it. */
+  name?: string;
+  /** The text of the button that does it. */
+  answer: string;
+  run: () => unknown;
+  children?: ComponentChildren;
+}
+
+/** A button that asks first. The answer is elsewhere, so a second click only closes the question. */
+export const Confirm = ({ label, name, answer, run, children }: ConfirmProps): VNode => (
+  <Popover class="btn" label={label} name={name && `Remove ${name}`} width={240}>
+    {close => (
+      <>
+        {children}
+        <button type="button" class="choice asking" aria-label={name && `${answer}: ${name}`} onClick={() => (close(), run())}>
+          {answer}
+        </button>
+      </>
+    )}
+  </Popover>
+);
+
 interface PickerProps extends Pick<PopoverProps, "class" | "label" | "name"> {
   /** The names of fields, each with a sample of its values. */
   choices: [name: string, sample: string][];

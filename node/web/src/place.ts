@@ -48,7 +48,12 @@ export interface Place extends Search {
   line: string | null;
   /** The fields that have a column in the list. */
   columns: readonly string[];
+  isNewestFirst: boolean;
+  /** Whether the page follows new lines. It needs a place that `mayFollow`. */
+  live: boolean;
 }
+
+export const mayFollow = ({ span, selection, line, query }: Place): boolean => "since" in span && !selection && !line && isLogQuery(query);
 
 /** Most columns of fields. Further ones in an address are ignored. */
 export const COLUMNS_MAX = 12;
@@ -75,7 +80,7 @@ export function placeOf(params: URLSearchParams): Place {
   const [question, span] = [text("question"), parseSpanIn(params) ?? DEFAULT_SPAN];
   const words = question || asText(text("words")) || (trace ? traceSearch(trace).words : "");
   const tab = (["patterns", "chart"] as const).find(tab => tab === params.get("view")) ?? "lines";
-  return {
+  const read: Place = {
     view: "logs",
     tab,
     stages: tab === "chart" && !question ? stagesOf(readOutline(text, binOf(span))) : "",
@@ -91,7 +96,10 @@ export function placeOf(params: URLSearchParams): Place {
     selection: selection.length === 2 && selection[0] && selection[1] ? [selection[0], selection[1]] : null,
     line,
     columns: [...new Set(params.get("columns")?.match(/[^,\s][^,]*/g))].slice(0, COLUMNS_MAX),
+    isNewestFirst: params.get("order") === "newest",
+    live: false,
   };
+  return { ...read, live: params.get("live") === "true" && mayFollow(read) };
 }
 
 /** Returns the address of a place, relative to the page. It uses the names of the API. */
@@ -112,6 +120,8 @@ export function addressFor(of: Place): string {
     if (stages.includes("bin(") && of.top !== COUNT.top) params.set("top", String(of.top));
     if (of.show && !isLogQuery(query)) params.set("show", of.show);
     if (columns.length) params.set("columns", columns.join());
+    if (of.isNewestFirst) params.set("order", "newest");
+    if (of.live) params.set("live", "true");
     if (compare) params.set("compare", "true");
     if (compare && of.saved) params.set("saved", of.saved);
     if (compare) for (const [name, value] of Object.entries(of.options ?? {})) params.set(inAddress(name), value);

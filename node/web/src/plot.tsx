@@ -356,4 +356,4 @@ function Readout({ drawn, cursor: { at, series }, left, width, points, scale, le
 
 /** Says how much of a chart is drawn, unless that is all. */
 export const Partly = ({ progress }: { progress?: number }): VNode | null =>
-  progress ? <p class="note">The chart covers only the newest {share(progress, 1)} of the range.</p> : null;
+  progress && progress < 1 ? <p class="note">The chart covers only the newest {share(Math.min(progress, 0.99), 1)} of the range.</p> : null;

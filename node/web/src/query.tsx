@@ -17,7 +17,7 @@ import { ALL, isLogQuery } from "./logql";
 import { askOwn, bounds, offsetsOf } from "./node";
 import type * as api from "./openapi";
 import { RangeButton } from "./range";
-import { go, live, place, problem, translation } from "./search";
+import { go, live, place, problem, translation, typed } from "./search";
 import { mayTry } from "./session";
 import { type Item, suggest, suggestStages } from "./suggest";
 import { rangeOf } from "./time";
@@ -59,7 +59,7 @@ export function Query(): VNode {
           class="btn box"
           aria-label="Add to dashboard"
           title="Add to dashboard (D)"
-          onClick={addText}
+          onClick={addToDashboard}
         >
           <Icon name="panels" isLarge />
           <span class="wide">Add to dashboard</span>
@@ -71,7 +71,7 @@ export function Query(): VNode {
           class="btn box"
           aria-label="Alert on this"
           title="Alert on this (A)"
-          onClick={alertOnText}
+          onClick={alertOnThis}
         >
           <svg class="i" aria-hidden="true" viewBox="0 0 16 16">
             <path d="M3 11.25h10L11.75 9.5v-3a3.75 3.75 0 0 0-7.5 0v3zM6.75 13.5h2.5" />
@@ -98,14 +98,14 @@ function mount(parent: Element): () => void {
     EditorView.domEventHandlers({ keydown: onKeyDown, blur: close, click: () => void (text() || complete()) }),
     EditorView.updateListener.of(({ changes, docChanged, selectionSet, transactions }) => {
       replaced = [changes.mapPos(replaced[0], -1), changes.mapPos(replaced[1], 1)];
+      if (docChanged && !isShowing) typed.value = text();
       if (transactions.some(change => change.isUserEvent("input") || change.isUserEvent("delete"))) complete();
       else if (docChanged || (selectionSet && text())) close();
     }),
   ]);
   close();
   const effects = [
-    // Runs only when the query changes, so it never replaces what someone types while a query runs.
-    effect(() => show(current.value)),
+    effect(() => void (typed.value ?? show(current.value))),
     effect(() => {
       const error = problem.value?.diagnosis;
       const attributes: Record<string, string> = { "aria-controls": "complete", "aria-autocomplete": "list" };
@@ -121,29 +121,19 @@ function mount(parent: Element): () => void {
 
 const text = (): string => view.state.doc.toString();
 
+let isShowing = false;
+
 function show(shown: string): void {
+  isShowing = true;
   if (text() !== shown) untracked(() => replace(view, shown));
+  isShowing = false;
 }
 
 async function submit(): Promise<void> {
   close();
   const search = readSearch(text(), place.value);
-  show(textOf({ ...search, tab: place.value.tab }));
-  const { doc } = view.state;
   await go(search.trace ? { ...search, tab: "lines" } : search);
-  if (!problem.value && view.hasFocus && view.state.doc === doc) focusActive();
-}
-
-/** Opens the dialog for what the field shows, even if that has not been run. */
-function alertOnText(): void {
-  if (text().trim() !== current.value) submit();
-  alertOnThis();
-}
-
-/** Like `alertOnText`. Only the node can tell words from a metric query, so this waits for the search. */
-async function addText(): Promise<void> {
-  if (text().trim() !== current.value) await submit();
-  addToDashboard();
+  if (!problem.value && view.hasFocus && typed.value === null) focusActive();
 }
 
 function onKeyDown(event: KeyboardEvent): boolean {
@@ -193,12 +183,12 @@ async function complete(): Promise<void> {
   const reply = await askOwn<api.Answers["GET complete"]>("complete", params, signal).catch(() => null);
   if (signal.aborted) return;
   if (!reply) return close();
-  const { typed, items: found } = reply.data;
+  const { typed: word, items: found } = reply.data;
   replaced = offsetsOf(query, reply.data);
-  const own = found.filter(({ insert }) => insert !== typed);
-  items.value = typed.length === length ? [...own, ...stages] : own;
-  // Enter runs the query, unless the word before the cursor is incomplete. A single word may be a text to look for.
-  if (typed && typed !== query && own.length && found.length === own.length) chosen.value = 0;
+  const own = found.filter(({ insert }) => insert !== word);
+  items.value = word.length === length ? [...own, ...stages] : own;
+  // Enter runs the query, unless the word before the cursor is incomplete. Only in a selector or a stage is it no text to look for.
+  if (word && /\{[^}]*$|\}.*\|/s.test(before) && own.length && found.length === own.length) chosen.value = 0;
 }
 
 /** Offers items for the last `length` characters. None is chosen, so Enter runs the text as it is. */

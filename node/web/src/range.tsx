@@ -3,12 +3,14 @@
 import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
+import { readTyped } from "./node";
 import { answer } from "./search";
-import { describe, parseSpan, type Range, type Span } from "./time";
-import { canSwitchZone, otherZoneName, switchZone, zoneName } from "./zone";
+import { describe, type Range, type Span } from "./time";
+import { canSwitchZone, otherZoneName, switchZone, zoneId, zoneName } from "./zone";
 
 const isOpen = signal(false);
-const isWrong = signal(false);
+/** Why the typed range is none. */
+const mistake = signal("");
 
 export const openRange = (): boolean => (isOpen.value = true);
 
@@ -44,7 +46,7 @@ export function RangeButton({ span, range, choose }: RangeProps): VNode {
   const isShown = isOpen.value;
   useLayoutEffect(() => {
     if (!isShown) return;
-    isWrong.value = false;
+    mistake.value = "";
     box.current!.querySelector("input")!.focus();
     const close = (event: Event) => {
       const isInside = box.current?.contains(event.target as Node) || button.current?.contains(event.target as Node);
@@ -64,11 +66,12 @@ export function RangeButton({ span, range, choose }: RangeProps): VNode {
       isOpen.value = false;
       button.current?.focus();
     } else if (move) stops[stops.indexOf(event.target as HTMLElement) + move]?.focus();
-    else if (event.key === "Enter" && event.target instanceof HTMLInputElement) {
-      const span = parseSpan(event.target.value);
-      isWrong.value = !span;
-      if (span) reach(span);
-    } else return;
+    else if (event.key === "Enter" && event.target instanceof HTMLInputElement)
+      readTyped({ range: event.target.value || " ", zone: zoneId() }).then(
+        ({ since, between }) => reach(between ? { from: Date.parse(between[0]), to: Date.parse(between[1]) } : { since: since! * 1000 }),
+        error => (mistake.value = error.message),
+      );
+    else return;
     event.preventDefault();
     event.stopPropagation();
   };
@@ -88,15 +91,11 @@ export function RangeButton({ span, range, choose }: RangeProps): VNode {
         <div ref={box} class="pop" role="dialog" aria-label="Time range" onKeyDown={onKeyDown}>
           <input
             aria-label="Time range"
-            aria-invalid={isWrong.value}
+            aria-invalid={!!mistake.value}
             aria-describedby="range-note"
             placeholder="15m, or 02:55 to 03:01"
           />
-          <p id="range-note">
-            {isWrong.value
-              ? "Not a time range. Examples: 45m, 02:55 to 03:01, Dec 17 22:00 to Dec 18 06:00"
-              : `Times are ${zoneName()}`}
-          </p>
+          <p id="range-note">{mistake.value ? `Not a time range: ${mistake.value}` : `Times are ${zoneName()}`}</p>
           {CHOICES.map(([name, since]) => (
             <button key={name} type="button" onClick={() => reach({ since })}>
               {name}

@@ -5,33 +5,42 @@ import { useState } from "preact/hooks";
 import { plural, visible } from "./format";
 import { change } from "./node";
 import { OwnerMark, OwnerWarning } from "./owners";
-import { Popover } from "./picker";
+import { Confirm, Popover } from "./picker";
 import { readSaved, saved, type SavedField } from "./saved";
 import { run } from "./search";
 import { mayTry } from "./session";
 import { say } from "./toast";
+import { Changes, offerUndo } from "./versions";
 
 const fail = (error: Error): void => say(error.message);
 
+export const FIELDS = { kind: "field", update: () => readSaved().then(run) } as const;
+
 export function SavedList(): VNode | null {
+  const [isOpened, setOpened] = useState(false);
   if (!saved.value.length) return null;
   const label = plural(saved.value.length, "saved field");
   return (
-    <Popover class="btn opens saved-fields" label={label} width={480} onOpen={() => readSaved().catch(fail)}>
+    <Popover class="btn opens saved-fields" label={label} width={480} onOpen={() => (setOpened(true), readSaved().catch(fail))}>
       {() => (
-        <ul class="views">
-          {saved.value.map(field => (
-            <Entry key={field.id} field={field} />
-          ))}
-        </ul>
+        <div class="views">
+          <ul>
+            {saved.value.map(field => (
+              <Entry key={field.id} field={field} />
+            ))}
+          </ul>
+          {isOpened && <Changes shelf={FIELDS} shown={saved.value} />}
+        </div>
       )}
     </Popover>
   );
 }
 
-function Entry({ field: { id, name, selector, expression, author } }: { field: SavedField }): VNode {
-  const [isAsking, setAsking] = useState(false);
-  const remove = () => change("DELETE", "field", { id }).then(readSaved).then(run, fail);
+function Entry({ field: { id, name, selector, expression, author, saved: version } }: { field: SavedField }): VNode {
+  const remove = async () => {
+    await change("DELETE", "field", { id, version }).finally(FIELDS.update);
+    await offerUndo(FIELDS, name, "The field is removed");
+  };
   return (
     <li>
       <p class="definition">
@@ -44,17 +53,10 @@ function Entry({ field: { id, name, selector, expression, author } }: { field: S
       </p>
       <OwnerMark kind="field" id={id} />
       {mayTry("save") && (
-        <button
-          type="button"
-          class={`btn${isAsking ? " asking" : ""}`}
-          aria-label={`${isAsking ? "Remove for all:" : "Remove"} ${name}`}
-          onClick={() => (isAsking ? remove() : setAsking(true))}
-          onBlur={() => setAsking(false)}
-        >
-          {isAsking ? "Remove for all" : "✕"}
-        </button>
+        <Confirm label="✕" name={name} answer="Remove for all" run={() => remove().catch(fail)}>
+          <OwnerWarning kind="field" id={id} />
+        </Confirm>
       )}
-      {isAsking && <OwnerWarning kind="field" id={id} />}
     </li>
   );
 }

@@ -23,19 +23,26 @@ import { isForwarder, members } from "./members";
 import { controllerOf } from "./metric";
 import type * as api from "./openapi";
 import { afterPaint } from "./paint";
-import { addressFor, type Place, readAddress } from "./place";
+import { addressFor, mayFollow, type Place, readAddress } from "./place";
 import { binOf, COUNT, stagesOf } from "./question";
 import { knowSaved } from "./saved";
-import { NodeError } from "./send";
+import { hasStatus, NodeError } from "./send";
+import { dropForeignAddress, user } from "./session";
 import { recent } from "./history";
 import { findAddress, findTarget, isLine, type Target } from "./target";
 import { type Range, rangeOf, stepOf } from "./time";
 import { askMetric, type Metric } from "./typed";
-import { guessQuery, mayAsk, questionOf, splitBy, textOf, translate, type Translation } from "./words";
+import { guessQuery, mayAsk, questionOf, readSearch, splitBy, textOf, translate, type Translation } from "./words";
 
 export * from "./place";
 
+/** The one state of the page, which the address holds. */
 export const place = signal<Place>(readAddress());
+export const live = computed(() => place.value.live && place.value.view === "logs");
+export const newestFirst = computed(() => place.value.isNewestFirst);
+/** The text in the query field, if someone has changed it. Each step that names no other search runs it. */
+export const typed = signal<string | null>(null);
+export const isTyping = computed(() => typed.value !== null && typed.value.trim() !== textOf(place.value));
 
 /** The lines counted by time and level. */
 export interface Bars {
@@ -109,20 +116,33 @@ export const late = computed(() => {
 
 /** The lines of the selection, or all. */
 export const lines = signal<Lines | null>(null);
-export const newestFirst = signal(false);
+/** Since when they are being read, because the selection or the order has changed; 0 if they are here. */
+export const listing = signal(0);
+/** Whether Live has added lines that only the list and the bars have. */
+export const hasGrown = signal(false);
 export const wrap = signal(false);
+
+/** The nodes' count of a selection that cuts through bars. */
+const cutCount = signal<Bars | null>(null);
+
+/** Returns whether a selection consists of whole steps of a range. */
+export const fits = (selection: Range, [from, to]: Range, step: number, origin = from): boolean =>
+  selection.every(time => time === from || time >= to || (time - origin) % step === 0);
+
+/** The lines of each level in the selection, or in the whole range. */
+export const counted = computed(() => {
+  const [shown, { selection }] = [bars.value, place.value];
+  if (!shown || !selection || fits(selection, shown.range, shown.step)) return shown && within(shown, selection);
+  return cutCount.value && within(cutCount.value, null);
+});
 
 /** The number of lines in the selection, or in the whole range; none while the nodes are counting. */
 export const total = computed(() => {
-  const shown = lines.value;
-  if (shown?.isWhole && !live.value) return shown.rows.value.length;
-  if (!bars.value || bars.value.progress < 1 || bars.value.run !== answer.value?.run) return null;
-  const counted = within(bars.value, place.value.selection);
-  return GROUPS.reduce((sum, group) => sum + counted[group], 0);
+  const [shown, levels] = [lines.value, counted.value];
+  if (shown?.isWhole && !live.value && !listing.value) return shown.rows.value.length;
+  if (!levels || bars.value!.progress < 1 || bars.value!.run !== answer.value?.run) return null;
+  return GROUPS.reduce((sum, group) => sum + levels[group], 0);
 });
-
-/** Whether the page follows new lines. */
-export const live = signal(false);
 
 export function within({ range, step, bars }: Bars, selection: Range | null): Record<Group, number> {
   const sum = { error: 0, warn: 0, info: 0, debug: 0 };
@@ -134,49 +154,80 @@ export function within({ range, step, bars }: Bars, selection: Range | null): Re
   return sum;
 }
 
+/** Changes the place and the address, as a step in the browser's history or in place of the last one. */
+function move(change: Partial<Place>, isStep = false): void {
+  const next = { ...place.value, ...change };
+  next.live &&= mayFollow(next);
+  const address = new URL(addressFor(next), location.href).href;
+  if (!isStep) history.replaceState(history.state, "", address);
+  else if (address !== location.href) history.pushState({ user, isInside: true }, "", address);
+  place.value = next;
+}
+
 /** Opens a place as a step in the browser's history, and runs its query. A new query ends the search in words. */
-export async function go(change: Partial<Place>): Promise<void> {
+export async function go(asked: Partial<Place>): Promise<void> {
+  const change = isTyping.value && !("query" in asked) ? { ...readSearch(typed.value!, place.value), ...asked } : asked;
   const ended = "query" in change && { words: "", stages: "", trace: null };
   const next = { ...place.value, ...ended, view: "logs" as const, selection: null, line: null, ...change };
   next.query ||= ALL;
   if (next.tab === "chart" && !next.stages && !mayAsk(next.words)) next.tab = "lines";
   // Bins that suit the range follow it.
-  if (!("stages" in change)) next.stages = next.stages.replace(`bin(${binOf(place.value.span)})`, `bin(${binOf(next.span)})`);
-  const address = addressFor(next);
-  if (new URL(address, location.href).href !== location.href) history.pushState(null, "", address);
-  place.value = next;
-  if (next.view === "logs") await run();
-  else leave();
+  if (!("stages" in asked)) next.stages = next.stages.replace(`bin(${binOf(place.value.span)})`, `bin(${binOf(next.span)})`);
+  await batch(() => {
+    move(next, true);
+    typed.value = null;
+    return next.view === "logs" ? run() : stop();
+  });
 }
+
+/** Runs the text in the query field, unless it has been run. */
+export const runTyped = async (): Promise<void> => (isTyping.value ? go({}) : undefined);
 
 export function showTab(tab: Place["tab"]): void {
   const stages = place.value.stages || (tab === "chart" ? stagesOf({ ...COUNT, show: "time", bin: binOf(place.value.span) }) : "");
   if (tab !== place.value.tab) adjust({ tab, stages });
 }
 
-/** Changes how the answer is shown, as a step in the browser's history. Does not run the query again. */
-export function adjust(change: Partial<Place>): void {
-  place.value = { ...place.value, ...change };
-  history.pushState(null, "", addressFor(place.value));
+/** Changes how the answer is shown, as a step in the browser's history. Runs the query only if its answer is outdated. */
+export function adjust(change: Partial<Place>, isStep = true): void {
+  const { selection, line } = place.value;
+  const needsAll = change.compare || (change.tab ?? "lines") !== "lines";
+  if (isTyping.value || (hasGrown.value && needsAll)) return void go({ selection, line, ...change });
+  batch(() => {
+    move(change, isStep);
+    if ("selection" in change || "isNewestFirst" in change) list();
+  });
 }
 
-function leave(): void {
-  stop();
-  live.value = false;
+export const turnOrder = (): void => adjust({ isNewestFirst: !newestFirst.value });
+
+/** Limits lines and fields to a part of the range, or shows all again. The graph keeps the whole range. */
+export const select = (selection: Range | null): void => adjust({ selection });
+
+/** Leaves the lines around a line: back to the place before, or else to the same search without that line. */
+export function leaveLine(): void {
+  if (!history.state?.isInside) return void go({});
+  // The browser needs a moment, and the next press must not go back twice.
+  place.value = { ...place.value, line: null };
+  history.back();
 }
 
 addEventListener("popstate", () => {
-  const before = place.value;
-  const next = readAddress();
+  dropForeignAddress();
+  const [before, next] = [place.value, readAddress()];
   // The search before the stages is known, if it is the one that is shown.
   const search = questionOf({ words: before.words, stages: "| " });
   if (next.tab === "chart" && before.stages && next.words.startsWith(`${search} `))
     [next.words, next.stages] = [before.words, next.words.slice(search.length - 1)];
-  place.value = next;
-  const same = (of: Place) => addressFor({ ...of, tab: "lines", compare: false, selection: null, columns: [] });
-  if (next.view !== "logs") leave();
-  else if (!answer.value || same(before) !== same(next)) run();
-  else select(next.selection, false);
+  const same = (of: Place) => addressFor({ ...of, tab: "lines", compare: false, selection: null, columns: [], isNewestFirst: false });
+  const [from, to] = answer.value?.range ?? [];
+  const isAnswered = to && !hasGrown.value && (!next.selection || (next.selection[0] >= from! && next.selection[1] <= to));
+  batch(() => {
+    [place.value, typed.value] = [next, null];
+    if (next.view !== "logs") stop();
+    else if (!isAnswered || same(before) !== same(next)) run();
+    else list();
+  });
 });
 
 const RETRY_PAUSE = 2000;
@@ -186,8 +237,8 @@ let stopping = new AbortController();
 export function stop(): void {
   stopping.abort();
   stopping = new AbortController();
-  stopped.value ||= busy.value;
-  busy.value = 0;
+  stopped.value ||= busy.value || listing.value;
+  busy.value = listing.value = 0;
 }
 
 /** Returns a controller for a further request about the answer. `stop` aborts it, too. */
@@ -197,8 +248,8 @@ export const untilStopped = (): AbortController => controllerOf(stopping.signal)
 export async function run(): Promise<void> {
   const begun = performance.now();
   batch(() => {
-    leave();
-    hasReturned.value = false;
+    stop();
+    hasReturned.value = hasGrown.value = false;
     problem.value = null;
     stopped.value = 0;
     busy.value = begun;
@@ -208,7 +259,7 @@ export async function run(): Promise<void> {
   try {
     await knowSaved();
     if (place.value.line) await aimAt(place.value.line, signal);
-    const [asked, range] = [Date.now(), rangeOf(place.value.span)];
+    const [asked, range] = [Date.now(), rangeWithSelection()];
     const [query, early] = place.value.words ? await searchWords(range, signal) : [place.value.query, null];
     const gaps = place.value.words ? translation.value?.gaps : undefined;
     const current: Run = { begun, asked, query, range, signal, replies: gaps ? [gaps] : [] };
@@ -222,15 +273,24 @@ export async function run(): Promise<void> {
     if (signal.aborted) return;
     controller.abort();
     const refused = await explain(error);
-    if (busy.value === begun) problem.value = refused;
-    // A node that has just started is not ready yet.
-    if (refused.status === 503) setTimeout(() => problem.value === refused && run(), RETRY_PAUSE);
+    if (busy.value === begun) report(refused);
   }
   if (busy.value === begun) busy.value = 0;
 }
 
-function startOf({ span, line, trace }: Place): Start {
-  const isNewest = newestFirst.value || ("since" in span && !trace);
+/** Returns the range of the place. If its selection lies outside, as after a moving range has moved on, the range follows it. */
+function rangeWithSelection(): Range {
+  const { span, selection } = place.value;
+  const [from, to] = rangeOf(span);
+  const [first, last] = selection ?? [from, to];
+  const margin = Math.floor(Math.max(0, to - from - (last - first)) / 120e3) * 60e3;
+  const range: Range = last <= from || first >= to ? [first - margin, last + margin] : [Math.min(from, first), Math.max(to, last)];
+  if (range[0] !== from || ("to" in span && range[1] !== to)) move({ span: { from: range[0], to: range[1] } });
+  return range;
+}
+
+function startOf({ span, line, trace, selection, isNewestFirst }: Place): Start {
+  const isNewest = isNewestFirst || ("since" in span && !trace && !selection);
   return line ? { ns: line.split("-")[0] } : isNewest ? "newest" : "oldest";
 }
 
@@ -258,14 +318,13 @@ async function readWords(range: Range, signal: AbortSignal): Promise<string> {
   const [words, stages] = splitBy(read, place.value.words);
   const tab = stages ? "chart" : place.value.tab === "chart" && !place.value.stages ? "lines" : place.value.tab;
   const search = read.is_logql ? { query: read.query, words: "", trace: null } : { words };
-  place.value = { ...place.value, ...search, stages: stages || place.value.stages, tab };
-  history.replaceState(null, "", addressFor(place.value));
+  move({ ...search, stages: stages || place.value.stages, tab });
   return read.query;
 }
 
 /** Asks the node where the query is wrong. */
 async function explain(error: unknown): Promise<NodeError> {
-  if (!(error instanceof NodeError)) return new NodeError(String(error), 0);
+  if (!(error instanceof NodeError)) return new NodeError(String(error), 500);
   const { query, words } = place.value;
   if (error.status !== 400 || !query || words) return error;
   const reply = await askOwn<Diagnosis & api.Answers["GET check"]>("check", { query }).catch(() => null);
@@ -276,9 +335,7 @@ async function explain(error: unknown): Promise<NodeError> {
 /** Looks up the line in the address. Without a query, the page shows the stream of that line. */
 async function aimAt(address: string, signal: AbortSignal): Promise<void> {
   if (target.value?.address !== address) target.value = await findTarget(address, signal);
-  if (place.value.query) return;
-  place.value = { ...place.value, ...placeAround(target.value) };
-  history.replaceState(null, "", addressFor(place.value));
+  if (!place.value.query) move(placeAround(target.value));
 }
 
 /** Minutes that are shown before and after a line. */
@@ -340,8 +397,7 @@ async function readLines(run: Run, next: Lines, shown: Promise<void>): Promise<v
     // Patterns and comparisons start again for each new answer, so further lines keep the same one.
     if (answer.value === own) return;
     answer.value = own;
-    lines.value = next;
-    select(place.value.selection, false);
+    list();
   };
   await next.search(signal, reply => {
     shown = shown.then(() => void (signal.aborted || batch(() => show(reply))));
@@ -386,9 +442,10 @@ export function note(reply: Completeness): void {
     accept(reply, [...said.value]);
 }
 
-/** Shows why a later request about the answer failed, unless it was cancelled. */
+/** Shows why a request about the answer failed, unless it was cancelled. Searches again until a node that is away answers. */
 export function report(error: unknown): void {
   if (error instanceof NodeError) problem.value = error;
+  if (hasStatus(error, 0, 502, 503)) setTimeout(() => problem.value === error && place.value.view === "logs" && run(), RETRY_PAUSE);
 }
 
 /** Milliseconds until the volume is asked for. Most counts are well advanced by then, and do without it. */
@@ -446,22 +503,30 @@ function toBars(
 
 let selecting = new AbortController();
 
-/** Limits lines and fields to a part of the range, or shows all again. The graph keeps the whole range. */
-export function select(selection: Range | null, isStep = true): void {
-  const next = { ...place.value, selection };
-  if (isStep) history.pushState(null, "", addressFor(next));
-  place.value = next;
-  const all = answer.value?.lines;
-  if (!all) return;
+/** Shows the lines of the answer that the selection and the order of the place ask for. */
+function list(): void {
+  const [all, { selection }, start] = [answer.value?.lines, place.value, startOf(place.value)];
   selecting.abort();
-  if (selection) live.value = false;
-  if (!selection) lines.value = all;
-  else if (all.isWhole) lines.value = all.within(selection);
+  [listing.value, cutCount.value] = [0, null];
+  if (!all) return;
+  const { signal } = (selecting = untilStopped());
+  const { range, step } = hasGrown.value ? bars.value! : { ...all, step: stepOf(all.range[1] - all.range[0]) };
+  if (selection && !fits(selection, range, step)) countCut(all.query, selection, signal).catch(report);
+  if (!selection && (all.isWhole || all.start === start || typeof start === "object")) lines.value = all;
+  else if (selection && all.isWhole) lines.value = all.within(selection);
   else {
-    const part = new Lines(all.query, selection, "oldest", note);
-    selecting = untilStopped();
-    part.open(selecting.signal).then(() => (lines.value = part), report);
+    const part = new Lines(all.query, selection ?? all.range, start, note);
+    listing.value = performance.now();
+    part.open(signal).then(() => signal.aborted || batch(() => ([lines.value, listing.value] = [part, 0])), report);
   }
+}
+
+function countCut(query: string, range: Range, signal: AbortSignal): Promise<void> {
+  const step = range[1] - range[0];
+  return askCounts<api.LevelCounts>("levels", { query, ...bounds(range), step: step / 1000 }, signal, result => {
+    note(result);
+    if (result.done) cutCount.value = { ...toBars(result.data.levels, range, step), run: 0, progress: 1, bytes: 0 };
+  });
 }
 
 /** Shows a line that `query` has found among the others of its stream. */
@@ -487,8 +552,7 @@ export const hasReturned = signal(false);
 /** Asks again how complete an answer would be, because a node has left or returned. */
 export async function recheck(): Promise<void> {
   const { current, was } = { current: answer.value, was: complete.value };
-  if (!current || busy.value || live.value || hasReturned.value) return;
-  if (problem.value?.status === 0) return run();
+  if (!current || busy.value || problem.value || live.value || hasGrown.value || hasReturned.value) return;
   const until = "since" in place.value.span ? Date.now() : current.range[1];
   const query = isLogQuery(current.query) ? selector(current.query) : undefined;
   try {

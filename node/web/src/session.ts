@@ -1,10 +1,13 @@
 // The token with which the page reads logs. All tabs share it through the local storage. It is not a cookie, because
 // browsers send cookies to every port of a host. Signing in or out reloads the page, so that no lines stay in memory.
+// The queries and the addresses of one user never reach the next.
 
 import { signal } from "@preact/signals";
+import { handOver } from "./history";
 import { exchange, returnFromProvider, type Tokens } from "./oidc";
 import type * as api from "./openapi";
 import { hasStatus, HOME, send } from "./send";
+import { store, stored } from "./storage";
 
 export type Caller = api.Answers["GET whoami"];
 
@@ -21,24 +24,33 @@ export const caller = signal<Caller | null>(null);
 export const traceUrl = signal("");
 
 const KEY = `logmesh.session:${HOME.pathname}`;
+const USER = `logmesh.user:${HOME.pathname}`;
 const LINKED_TOKEN = /^#token=(\w+)$/;
 /** Pause after a renewal that has failed because the provider does not answer. */
 const RENEW_PAUSE = 5000;
 
-export function session(): Session {
-  try {
-    return JSON.parse(localStorage.getItem(KEY) ?? "{}");
-  } catch {
-    // Without storage, only a node that requires no token can be used.
-    return {};
-  }
-}
+/** Without storage, only a node that requires no token can be used. */
+export const session = (): Session => JSON.parse(stored(KEY) ?? "{}");
 
 const save = (next: Session): void => localStorage.setItem(KEY, JSON.stringify(next));
 
 function restart(next: Session): void {
   save(next);
   location.reload();
+}
+
+/** The last user of this browser. Empty after signing out, and for an admin without a token. */
+export let user = stored(USER) ?? "";
+
+function switchUser(who: Caller | null): void {
+  const [last, next] = [stored(USER), who ? `${who.id} ${who.name}` : ""];
+  if (last !== null && last !== next) handOver(last, next);
+  store(USER, (user = next));
+}
+
+/** Replaces the address if another user has left it in the browser's history. */
+export function dropForeignAddress(): void {
+  if (history.state?.user && history.state.user !== user) history.replaceState({ user }, "", HOME);
 }
 
 export const may = (right: string, who = caller.value): boolean =>
@@ -60,7 +72,11 @@ export async function resume(): Promise<"open" | "closed" | "reloading"> {
     const who = await withToken(identify);
     caller.value = session().token || !may("admin", who) ? who : null;
     traceUrl.value = who.trace_url ?? "";
+    switchUser(caller.value);
+    dropForeignAddress();
+    history.replaceState({ ...history.state, user }, "");
   } catch (error) {
+    dropForeignAddress();
     if (hasStatus(error, 401)) return "closed";
     // A proxy may block this route. Without a token, the first query then shows whether the node answers.
     if (session().token) throw error;
@@ -78,11 +94,16 @@ function takeLinkedToken(): Tokens | undefined {
 }
 
 export async function signIn(tokens: Tokens): Promise<void> {
-  if (!may("read", await identify(tokens.token))) throw new Error("This page needs a token with the right to read");
+  const who = await identify(tokens.token);
+  if (!may("read", who)) throw new Error("This page needs a token with the right to read");
+  switchUser(who);
   restart(tokens);
 }
 
-export const signOut = (): void => restart({ mustAsk: true });
+export function signOut(): void {
+  switchUser(null);
+  restart({ mustAsk: true });
+}
 
 const identify = async (token?: string): Promise<Caller> => (await send("logmesh/v1/whoami", {}, token)).json();
 
@@ -120,8 +141,8 @@ async function renew(old: Session): Promise<void> {
 
 addEventListener("storage", ({ key, oldValue, newValue }) => {
   const hasToken = (value: string | null) => !!JSON.parse(value ?? "{}").token;
-  if (key === KEY && hasToken(oldValue) !== hasToken(newValue)) location.reload();
+  if (key === KEY && (hasToken(oldValue) !== hasToken(newValue) || stored(USER) !== user)) location.reload();
 });
 addEventListener("hashchange", () => LINKED_TOKEN.test(location.hash) && location.reload());
 // The Back button can restore a page from before the user signed out.
-addEventListener("pageshow", ({ persisted }) => persisted && caller.value && !session().token && location.reload());
+addEventListener("pageshow", ({ persisted }) => persisted && caller.value && (!session().token || stored(USER) !== user) && location.reload());

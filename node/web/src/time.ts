@@ -1,7 +1,7 @@
-// Time ranges: as people write them, as the address holds them, and as nodes expect them.
+// Time ranges: as the page prints them, as the address holds them, and as nodes expect them. The node reads typed ones.
 
 import { between, clock, date, length, TIMED_MAX } from "./format";
-import { fromWall, zoneName } from "./zone";
+import { offset, zoneName } from "./zone";
 
 /** A range that moves with time, or a fixed one. In milliseconds. */
 export type Span = { since: number } | { from: number; to: number };
@@ -9,6 +9,7 @@ export type Span = { since: number } | { from: number; to: number };
 export type Range = readonly [from: number, to: number];
 
 const UNITS: Record<string, number> = {
+  ms: 1,
   s: 1e3,
   m: 60e3,
   min: 60e3,
@@ -37,8 +38,9 @@ export function rangeOf(span: Span, stepFor = stepOf): Range {
   return [Math.floor((to - span.since) / step) * step, to];
 }
 
+/** Reads a length in an address or in a stored thing. */
 export function parseLength(text: string): number | null {
-  const parts = [...text.trim().matchAll(/(\d+(?:\.\d+)?)\s*(min|mo|[smhdwy])[a-z]*\s*/gy)];
+  const parts = [...text.trim().matchAll(/(\d+(?:\.\d+)?)\s*(min|mo|ms|[smhdwy])[a-z]*\s*/gy)];
   if (!parts.length || parts.map(part => part[0]).join("") !== text.trim()) return null;
   return parts.reduce((sum, [, n, unit]) => sum + +n * UNITS[unit], 0);
 }
@@ -62,11 +64,12 @@ export function parseTime(text: string | null): number | null {
   return Number.isFinite(time) ? time : null;
 }
 
-/** Reads `start` and `end`, or `since`, of an address. */
+/** Reads `start`, `end` and `since` of an address, as the API does. */
 export function parseSpanIn(params: URLSearchParams): Span | null {
-  const [from, to] = [parseTime(params.get("start")), parseTime(params.get("end"))];
-  const since = parseLength(params.get("since") ?? "");
-  return from !== null && to !== null && from < to ? { from, to } : since ? { since } : null;
+  const [start, end] = [parseTime(params.get("start")), parseTime(params.get("end"))];
+  const [since, to] = [parseLength(params.get("since") ?? ""), end ?? Date.now()];
+  const from = start ?? (end === null ? to : end - (since ?? UNITS.h));
+  return from < to ? { from, to } : since ? { since } : null;
 }
 
 export function writeSpan(span: Span, params: URLSearchParams): void {
@@ -76,30 +79,6 @@ export function writeSpan(span: Span, params: URLSearchParams): void {
 }
 
 export const iso = (time: number): string => new Date(time).toISOString().replace(/\.000Z$/, "Z");
-
-/**
- * Reads what a person typed: "15m", "now-15m", "02:55 to 03:01", "02:55 to now", "Dec 17 02:55 - 03:01", or two times
- * of RFC 3339.
- */
-export function parseSpan(text: string, now = Date.now()): Span | null {
-  const since = parseLength(text.replace(/^\s*(?:(?:last|past)\s+|now-)|\s+to\s+now\s*$/gi, ""));
-  if (since) return { since };
-  const ends = text.replace(/^\s*(\d\d?:[\d:.]+)[-–](?=\d\d?:)/, "$1 to ").split(/\s+(?:to|until|[-–—])\s+|\s*\/\s*/);
-  if (ends.length !== 2) return null;
-  const today = date(now);
-  const read = (part: string, on: string): number => {
-    const ago = /^now(?:-(.+))?$/i.exec(part.trim());
-    if (ago) return now - (ago[1] ? (parseLength(ago[1]) ?? NaN) : 0);
-    const time = /^(\d\d?):(\d\d)(:\d\d(?:\.\d+)?)?$/.exec(part.trim());
-    if (time) return fromWall(Date.parse(`${on}T${time[1].padStart(2, "0")}:${time[2]}${time[3] ?? ":00"}Z`));
-    const written = (/\d{4}/.test(part) ? part : `${today.slice(0, 4)} ${part}`).trim();
-    if (/([zZ]|UTC|:\d\d(\.\d+)? ?[+-]\d\d:?\d\d)$/.test(written)) return Date.parse(written);
-    return fromWall(Date.parse(`${written.replace(/(\d)T(\d)/, "$1 $2")} UTC`));
-  };
-  const from = read(ends[0], today);
-  const to = read(ends[1], Number.isFinite(from) ? date(from) : today);
-  return from < to ? { from, to } : null;
-}
 
 /** Describes the bounds of a range that a node has sent in RFC 3339. */
 export function describeBounds({ start, end }: { start: string; end: string }): string {
@@ -111,7 +90,7 @@ export function describeBounds({ start, end }: { start: string; end: string }): 
 /** Describes a range in words: its length, and its bounds. */
 export function describe(span: Span, [from, to] = rangeOf(span)): [string, string] {
   const parts = to - from < 5 * 60e3 ? 8 : 5;
-  const bounds = between(from, to, parts) + (to - from > TIMED_MAX ? "" : ` ${zoneName(to)}`);
+  const bounds = between(from, to, parts) + (to - from > TIMED_MAX || offset(from) !== offset(to) ? "" : ` ${zoneName(to)}`);
   return ["since" in span ? `Last ${length(span.since)}` : length(to - from), bounds];
 }
 

@@ -6,8 +6,10 @@ import type { VNode } from "preact";
 const message = signal("");
 let timer = 0;
 
-export function say(text: string, milliseconds = 2000): void {
-  message.value = text;
+let takeBack: (() => void) | undefined;
+
+export function say(text: string, milliseconds = 2000, undo?: () => void): void {
+  [takeBack, message.value] = [undo, text];
   clearTimeout(timer);
   timer = window.setTimeout(() => (message.value = ""), milliseconds);
 }
@@ -32,5 +34,8 @@ export async function copy(text: string, what: string): Promise<void> {
 export const Toast = (): VNode => (
   <div class="toast" role="status" hidden={!message.value}>
     {message.value}
+    <button type="button" hidden={!takeBack} onClick={() => ((message.value = ""), takeBack!())}>
+      Undo
+    </button>
   </div>
 );

@@ -11,7 +11,7 @@ import { unseen } from "./live";
 import { ALL } from "./logql";
 import { patterns } from "./patterns";
 import { Popover } from "./picker";
-import { busy, go, newestFirst, place, report, select, showTab, target, total, wrap } from "./search";
+import { busy, go, leaveLine, newestFirst, place, report, select, showTab, target, total, turnOrder, wrap } from "./search";
 import { millis } from "./time";
 
 export function Toolbar(): VNode {
@@ -52,7 +52,7 @@ export function Toolbar(): VNode {
         class="btn wide"
         hidden={tab === "chart"}
         title="Change the order (o)"
-        onClick={() => (newestFirst.value = !newestFirst.value)}
+        onClick={turnOrder}
       >
         {newestFirst.value ? "Newest first" : "Oldest first"}
       </button>
@@ -106,7 +106,7 @@ function AroundChip({ id }: { id: string }): VNode {
           Wider
         </button>
       )}
-      <button type="button" onClick={() => history.back()}>
+      <button type="button" onClick={leaveLine}>
         Back
       </button>
     </span>
@@ -122,7 +122,7 @@ const FORMATS: [Format, string][] = [
 export const openDownload = (): void => document.querySelector<HTMLElement>(".download")?.click();
 
 const Download = (): VNode => (
-  <Popover class="btn wide download" label="Download" width={140}>
+  <Popover class="btn download" label="Download" width={140}>
     {close =>
       FORMATS.map(([format, name], at) => (
         <button key={format} type="button" class="choice" autofocus={!at} onClick={() => (close(), download(format).catch(report))}>

@@ -65,13 +65,10 @@ export function write(n: number | undefined, scale: Scale): string {
   return digits((n * scale.factor) / size) + symbol + (scale.suffix ?? "");
 }
 
-/** Reads a number with an optional unit of this scale, such as "1.5 s". None for any other text. */
-export function read(typed: string, { units, factor, suffix }: Scale): number | null {
-  const [, n, symbol] = /^(-?\d*\.?\d+)(\D*)$/.exec(typed.replace(/\s|(?<=\d),(?=\d{3}(?!\d))/g, "")) ?? [];
-  const usual = ({ m: "min", us: "µs", KB: "kB" }[symbol] ?? symbol);
-  const binary = units === BYTES.units ? ["KiB", "MiB", "GiB"].indexOf(symbol) + 1 : 0;
-  const size = binary ? 1024 ** binary : symbol === suffix ? 1 : units.find(unit => unit[1] === ` ${usual}`)?.[0];
-  return !n ? null : !symbol ? +n : size ? +((+n * size) / factor).toPrecision(12) : null;
+/** Converts an amount that the node has read to this scale. None if its unit is another. */
+export function inScale([n, unit]: [number, string], { units, factor, suffix }: Scale): number | null {
+  const own = units === SECONDS.units ? "seconds" : units === BYTES.units ? "bytes" : suffix === "%" && "percent";
+  return unit === "number" ? n : unit === own ? +(n / factor).toPrecision(12) : null;
 }
 
 /** Returns about five round marks that enclose these values. */

@@ -1,27 +1,15 @@
 // The time zone of the page: that of the browser, or UTC. Addresses and downloads are always in UTC.
 
 import { signal } from "@preact/signals";
+import { store, stored } from "./storage";
 
 const KEY = "logmesh.zone";
 
-export const isUtc = signal(stored() === "UTC");
-
-function stored(): string | null {
-  try {
-    return localStorage.getItem(KEY);
-  } catch {
-    return null;
-  }
-}
+export const isUtc = signal(stored(KEY) === "UTC");
 
 export function switchZone(): void {
   isUtc.value = !isUtc.value;
-  try {
-    if (isUtc.value) localStorage.setItem(KEY, "UTC");
-    else localStorage.removeItem(KEY);
-  } catch {
-    // The choice lasts until the page is closed.
-  }
+  store(KEY, isUtc.value ? "UTC" : null);
 }
 
 /** Returns the milliseconds by which the shown clock is ahead of UTC at this time. */

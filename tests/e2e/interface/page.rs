@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
-use crate::harness::{Mesh, NodePlan, Weight, binary, free_address, is_root, skip};
+use crate::harness::{Mesh, Namespaces, NodePlan, Weight, binary, free_address, is_root, size_from_env, skip};
 use crate::installed;
 
 #[test]
@@ -180,6 +180,46 @@ fn a_search_that_waits_for_a_node_names_it_and_shows_what_the_others_have() {
 }
 
 #[test]
+fn the_page_shows_what_its_address_and_its_field_say_also_behind_nginx() {
+    let _turn = Weight::Alone.turn();
+    let nginx = ("NGINX", installed::gateways().join("usr/sbin/nginx").display().to_string());
+    let env = vec![nginx, ("PROXY", free_address().to_string())];
+    run_script_with("state", &mut Mesh::start(1, &[("LOGMESH_RETENTION", "400d")]), Extras { env, namespaces: None });
+}
+
+#[test]
+fn nobody_loses_work_or_sees_that_of_the_last_user() {
+    let _turn = Weight::Alone.turn();
+    run_script("saving", &mut Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]));
+}
+
+#[test]
+fn two_browsers_edit_a_dashboard_across_a_partition() {
+    let _turn = Weight::Alone.turn();
+    let namespaces = match Namespaces::make(2) {
+        Ok(namespaces) => namespaces,
+        Err(why) => return skip(&why),
+    };
+    let extras = Extras { env: Vec::new(), namespaces: Some(&namespaces) };
+    run_script_with("forks", &mut Mesh::start_in_namespaces(&namespaces, &[]), extras);
+}
+
+/// `make soak-page` draws new seeds.
+#[test]
+fn the_page_agrees_with_the_api_after_each_random_step() {
+    let _turn = Weight::Alone.turn();
+    let first = size_from_env("LOGMESH_TEST_PAGE_SEED", 1);
+    for seed in first..first + size_from_env("LOGMESH_TEST_PAGE_WALKS", 2) {
+        println!("LOGMESH_TEST_PAGE_SEED={seed}");
+        run_script_with(
+            "walk",
+            &mut Mesh::start(2, &[]),
+            Extras { env: vec![("SEED", seed.to_string())], namespaces: None },
+        );
+    }
+}
+
+#[test]
 fn the_commands_of_an_empty_mesh_work_when_pasted() {
     let _turn = Weight::Alone.turn();
     run_script("first", &mut Mesh::start(1, &[]));
@@ -239,9 +279,21 @@ fn add_provider(plan: &mut NodePlan) {
         .set("LOGMESH_OIDC_GRANTS", "shop=read+delete:shop, web=read:web, operators=admin");
 }
 
+/// What only some scripts need.
+#[derive(Default)]
+struct Extras<'a> {
+    env: Vec<(&'static str, String)>,
+    /// The networks of the nodes, for the orders `cut` and `heal`.
+    namespaces: Option<&'a Namespaces>,
+}
+
+fn run_script(name: &str, mesh: &mut Mesh) {
+    run_script_with(name, mesh, Extras::default());
+}
+
 /// Runs a script with the addresses of all nodes. The script can ask to kill, start, freeze or thaw a node by printing, for example,
 /// `kill 2`, and waits for the answer `done`.
-fn run_script(name: &str, mesh: &mut Mesh) {
+fn run_script_with(name: &str, mesh: &mut Mesh, Extras { env, namespaces }: Extras<'_>) {
     let browsers = ["chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"];
     let Some(chromium) = browsers.into_iter().find_map(find_program) else {
         return skip("Chromium is not installed");
@@ -254,7 +306,7 @@ fn run_script(name: &str, mesh: &mut Mesh) {
     static SCRIPTS: LazyLock<PathBuf> = LazyLock::new(copy_scripts);
     command.arg(SCRIPTS.join(format!("{name}.mjs")));
     command.args((0..mesh.nodes.len()).map(|at| mesh.client(at).url("")));
-    command.env("CHROMIUM", chromium).env("SHOTS", &shots).env("LOGMESH", binary());
+    command.env("CHROMIUM", chromium).env("SHOTS", &shots).env("LOGMESH", binary()).envs(env);
     command.env("REPOSITORY", Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
     if let Some(tls) = &mesh.nodes[0].plan.tls {
         command.envs([("TLS_CERT", &tls.cert), ("TLS_KEY", &tls.key), ("NODE_EXTRA_CA_CERTS", &tls.cert)]);
@@ -271,6 +323,8 @@ fn run_script(name: &str, mesh: &mut Mesh) {
             Some(("freeze", Ok(at))) => mesh.nodes[at].signal("STOP"),
             Some(("thaw", Ok(at))) => mesh.nodes[at].signal("CONT"),
             Some(("start", Ok(at))) => mesh.nodes[at].restart(),
+            Some(("cut", Ok(first))) => namespaces.expect("the nodes have networks").cut(first),
+            Some(("heal", _)) => namespaces.expect("the nodes have networks").heal(),
             _ => {
                 println!("{name}: {line}");
                 continue;

@@ -7,6 +7,7 @@ import { linesOf, scaleOfQuery, windowOf } from "../typed";
 import { write } from "../units";
 import { type GroupSpec, readGroup, replaceGroup, type Rule, type RuleSpec, type Source } from "./api";
 import { filled, type Pair, pairsOf } from "./labels";
+import { NUMBER } from "./parts";
 
 /** The fields of the editor. */
 export interface Edit {
@@ -33,7 +34,6 @@ export interface Saved {
 }
 
 export const OPERATORS = { ">": "above", ">=": "at least", "<": "below", "<=": "at most" };
-export const NUMBER = /^-?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i;
 
 export async function readSaved({ group: { file, name: groupName }, name, namesake }: Rule): Promise<Saved> {
   const { group, version } = await readGroup(file, groupName);

@@ -2,7 +2,8 @@
 
 import { signal } from "@preact/signals";
 import type { VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
+import { useAsked } from "../asked";
 import { choicesOf } from "../controls";
 import { Dialog } from "../dialog";
 import { fields } from "../fieldlist";
@@ -12,7 +13,7 @@ import { askOnce } from "../metric";
 import { FieldPicker } from "../picker";
 import { BY_MAX, COUNT, outlineOf, stagesOf, withoutBin } from "../question";
 import { withSaved } from "../saved";
-import { go, type Place, place } from "../search";
+import { go, type Place, place, runTyped } from "../search";
 import { hasStatus } from "../send";
 import { mayTry } from "../session";
 import { askTable, measuresIn, scaleIn } from "../table";
@@ -20,10 +21,11 @@ import { type Range, rangeOf } from "../time";
 import { copy, say } from "../toast";
 import { scaleOfQuery } from "../typed";
 import { NUMBER, write } from "../units";
+import { offerUndo } from "../versions";
 import { splitBy, translateLasting } from "../words";
-import { isAddressable, saveGroup } from "./api";
+import { isAddressable, readRules, saveGroup } from "./api";
 import { LabelFields, pairsOf } from "./labels";
-import { cut, lengths, Problem, Select, withoutPosition } from "./parts";
+import { cut, GROUPS, lengths, Problem, Select, Threshold, withoutPosition } from "./parts";
 import { Preview } from "./preview";
 import { Recipients } from "./receivers";
 import { CONDITIONS, type Draft, fileOf, groupOf, hasThreshold, isCondition, type Kind, NAMESPACE, thresholdOf } from "./rule";
@@ -36,6 +38,7 @@ const NAME_MAX = 80;
 /** Opens the dialog for the search in the address. Its answer need not have arrived. */
 export async function alertOnThis(): Promise<void> {
   if (!mayTry("alert")) return;
+  void runTyped();
   const search = place.value;
   try {
     const read = search.words ? await translateLasting(search, rangeOf(search.span)) : null;
@@ -104,13 +107,13 @@ function Form({ first, close }: { first: Draft; close: () => void }): VNode {
   const change = (to: Partial<Draft>) => setChosen(before => ({ ...before, ...to }));
   const draft = complete(chosen);
   const group = groupOf(draft);
-  const { save, isSaving, isTaken, error } = useSaving(draft.name, close);
+  const { save, isSaving, isTaken, error } = useSaving(draft, close);
   const searched = [`${first.within} ${first.words}`.trim() || (first.stages ? "*" : first.query), first.stages].join(" ").trim();
   const tested = draft.by.map(name => `| ${labelName(name)}!=""`).reduce(withStage, draft.query);
   const tried = groupOf({ ...draft, name: "Preview", labels: [], ...(!draft.stages && { words: "", within: "" }) });
   const submit = (event: Event) => {
     event.preventDefault();
-    if (group) save(group);
+    if (group) save();
   };
   return (
     <>
@@ -141,7 +144,7 @@ function Form({ first, close }: { first: Draft; close: () => void }): VNode {
       />
       <form id="draft" class="line last" onSubmit={submit}>
         {isTaken && (
-          <button type="button" class="btn box" disabled={isSaving || !group} onClick={() => save(group!, true)}>
+          <button type="button" class="btn box" disabled={isSaving || !group} onClick={() => save(true)}>
             Replace the rule
           </button>
         )}
@@ -162,19 +165,25 @@ function complete(chosen: Draft): Draft {
   return { ...chosen, by, query, name: chosen.name.trim() };
 }
 
-/** Saves a group, but replaces one only on request. */
-function useSaving(name: string, close: () => void) {
+/** Saves a rule, but replaces one only on request. */
+function useSaving(draft: Draft, close: () => void) {
+  const { name } = draft;
   const [state, setState] = useState<{ isSaving?: boolean; taken?: string; error?: string }>({});
-  const save = async (group: string, mayReplace = false) => {
+  const save = async (mayReplace = false) => {
     if (!isAddressable(name)) return setState({ error: "the name needs a letter or a digit" });
     setState({ isSaving: true });
     try {
-      await saveGroup(NAMESPACE, group, rangeOf(place.value.span), mayReplace);
+      // A renamed rule stays in the group with its first name.
+      const known = (await readRules(new AbortController().signal)).filter(({ group }) => group.file === NAMESPACE);
+      let free = name;
+      for (let n = 2; known.some(({ group }) => group.name === free); n++) free = `${name} (${n})`;
+      const own = known.find(rule => rule.name === name && rule.group.rules.length === 1)?.group.name;
+      await saveGroup(NAMESPACE, groupOf(draft, own ?? free)!, rangeOf(place.value.span), mayReplace);
+      void offerUndo(GROUPS, own ?? free, "The alert is saved. The nodes evaluate it from now on.");
     } catch (error) {
       return setState(hasStatus(error, 412) ? { taken: name } : { error: withoutPosition(error) });
     }
     close();
-    say("The alert is saved. The nodes evaluate it from now on.");
     go({ ...place.value, view: "alerts" });
   };
   return { ...state, save, isTaken: state.taken === name };
@@ -209,7 +218,7 @@ function Terms({ draft, change }: TermsProps): VNode {
       <div>
         <div class="line">
           <Select name="Condition" value={kind} options={kinds} choose={choose} />
-          {hasThreshold(kind) && <Threshold draft={draft} change={change} />}
+          {hasThreshold(kind) && <Threshold key={kind} value={draft.threshold} scale={draft.scale} change={threshold => change({ threshold })} />}
           {!isMetric && (
             <Select
               name="Window"
@@ -237,36 +246,10 @@ const MEANINGS = {
   difference: "The values of a field differ from the hour before, as in “What is different here?”",
 };
 
-function Threshold({ draft, change }: TermsProps): VNode {
-  const problem = thresholdOf(draft) === null ? "Type a number" : "";
-  return (
-    <input
-      ref={input => input?.setCustomValidity(problem)}
-      class="threshold"
-      form="draft"
-      aria-label="Threshold"
-      aria-invalid={!!problem && !!draft.threshold}
-      autocomplete="off"
-      placeholder="number"
-      value={draft.threshold}
-      onInput={event => change({ threshold: event.currentTarget.value })}
-    />
-  );
-}
-
 /** Says how the threshold is read, and what the value is now. */
 function Hint({ draft }: { draft: Draft }): VNode {
-  const query = JSON.stringify([draft.kind, draft.query, draft.by, draft.window]);
-  const [now, setNow] = useState<{ query: string; value?: number }>({ query: "" });
-  useEffect(() => {
-    const running = new AbortController();
-    valueNow(draft, running.signal).then(
-      ({ value, complete }) => complete && setNow({ query, value }),
-      // The preview shows the reason.
-      () => undefined,
-    );
-    return () => running.abort();
-  }, [query]);
+  // The preview shows the reason of a failure.
+  const now = useAsked(signal => valueNow(draft, signal), JSON.stringify([draft.kind, draft.query, draft.by, draft.window])).data;
   const [scale, threshold] = [draft.scale, thresholdOf(draft)];
   const hasUnit = scale.units[0][1] !== "";
   const isSeveral = draft.by.length > 0 || draft.isMetric || draft.stages.includes(" by ");
@@ -274,8 +257,7 @@ function Hint({ draft }: { draft: Draft }): VNode {
   const parts = [
     threshold === null && `Type a number${hasUnit ? `, with a unit such as ${scale.units[2][1].trim()}` : ""}.`,
     threshold !== null && hasUnit && `The threshold is ${write(threshold, scale)}.`,
-    now.query === query &&
-      (now.value === undefined ? "No lines match now." : `${which} ${write(now.value, scale)} now.`),
+    now?.complete && (now.value === undefined ? "No lines match now." : `${which} ${write(now.value, scale)} now.`),
     draft.kind === "below" && draft.by.length > 0 && "A value without lines does not fire; “gone silent” finds it.",
   ];
   return <>{parts.filter(Boolean).join(" ")}</>;

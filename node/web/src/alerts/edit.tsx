@@ -10,14 +10,14 @@ import { Unmatched } from "../matching";
 import { OwnerWarning } from "../owners";
 import { hasStatus } from "../send";
 import { may } from "../session";
-import { say } from "../toast";
 import { scaleOfQuery } from "../typed";
 import { write } from "../units";
+import { offerUndo } from "../versions";
 import { type Rule, textOf } from "./api";
-import { applied, changed, type Edit, editOf, NUMBER, OPERATORS, readSaved, type Saved, saveEdit } from "./change";
+import { applied, changed, type Edit, editOf, OPERATORS, readSaved, type Saved, saveEdit } from "./change";
 import { areValid, LabelFields, PairRows } from "./labels";
 import { hasTest, SourceFields, UnmatchedSearch } from "./made";
-import { changes, cut, failure, NumberField, Problem, refresh, Select, withoutPosition } from "./parts";
+import { cut, failure, GROUPS, NUMBER, Problem, refresh, Select, Threshold, withoutPosition } from "./parts";
 import { Preview } from "./preview";
 import { Recipients } from "./receivers";
 import { NAMESPACE } from "./rule";
@@ -44,18 +44,6 @@ export async function editRule(rule: Rule): Promise<void> {
 
 const reasonOf = (error: unknown): string => (hasStatus(error, 404) ? GONE : withoutPosition(error));
 
-/** Milliseconds in which a change through another node reaches this one. A guess. */
-const SPREAD = 3000;
-
-/** Two nodes can each accept an edit at the same moment. Tells if this one may have lost. */
-async function checkLater(rule: Rule, version: string): Promise<void> {
-  const own = changes.value;
-  await new Promise(resolve => setTimeout(resolve, SPREAD));
-  const now = await readSaved(rule).catch(() => null);
-  if (now && now.version !== version && changes.value === own)
-    failure.value = `someone has changed the group of ${cut(rule.name)} at the same time as you; check that it has your edit`;
-}
-
 export const EditDialog = (): VNode | null =>
   opened.value && (
     <Dialog title="Edit the rule" class="draft edit" onClose={() => (opened.value = null)}>
@@ -74,9 +62,8 @@ function Form({ rule, saved, close }: Opened & { close: () => void }): VNode {
       const result = await saveEdit(rule, base, first, edit);
       if (typeof result !== "string") return setState(result.at < 0 ? { error: GONE } : { theirs: result });
       close();
-      say("The rule is saved");
       refresh();
-      void checkLater(rule, result);
+      void offerUndo(GROUPS, rule.group.name, "The rule is saved");
     } catch (error) {
       setState({ error: reasonOf(error) });
     }
@@ -196,7 +183,7 @@ function Test({ edit: { query, test }, change }: FieldsProps): VNode {
           options={Object.entries(OPERATORS).map(([sign, words]) => [sign, `the value is ${words}`] as const)}
           choose={sign => change({ test: [sign, threshold] })}
         />
-        <NumberField value={threshold} isValid={isNumber} change={to => change({ test: [operator, to] })} />
+        <Threshold value={threshold} scale={scale} change={to => change({ test: [operator, to] })} />
         {isNumber && scale.units[0][1] && <span class="dim">That is {write(+threshold, scale)}.</span>}
       </div>
     </>

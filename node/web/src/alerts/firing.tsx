@@ -2,12 +2,13 @@
 
 import { signal } from "@preact/signals";
 import type { VNode } from "preact";
+import { usePolled } from "../asked";
 import { count } from "../format";
 import { isForwarder, silentSince } from "../members";
 import { addressFor, go, type Place, place } from "../search";
 import { alertsOf } from "./active";
 import { readAlerts, readRules, type Rule } from "./api";
-import { changes, cut, refresh, usePolled } from "./parts";
+import { changes, cut, refresh } from "./parts";
 
 /** Long, because the audit trail records each request for alerts. */
 const PAUSE = 30_000;

@@ -1,12 +1,13 @@
 // The changes of alerts in the last days, newest first.
 
 import type { VNode } from "preact";
+import { usePolled } from "../asked";
 import { moment } from "../format";
 import { keyOf } from "../metric";
 import { nanos } from "../time";
 import { Link } from "./active";
 import { type Change, readHistory, type Rule } from "./api";
-import { Badge, cut, Pairs, Problem, Rows, usePolled } from "./parts";
+import { Badge, cut, Pairs, Problem, Rows } from "./parts";
 import { placeOfAlert } from "./source";
 
 const DAYS = 7;

@@ -1,15 +1,16 @@
 // The editor's fields for a rule that was made of a question, or of a search and a condition.
 
 import type { VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { usePolled } from "../asked";
 import { Unmatched } from "../matching";
 import { MEASURES } from "../question";
+import { askTable, measuresIn, scaleIn } from "../table";
+import { rangeOf } from "../time";
 import { scaleOfQuery } from "../typed";
 import { scaleOf, write } from "../units";
 import { asText, translateLasting } from "../words";
 import type { Source } from "./api";
-import { NUMBER } from "./change";
-import { NumberField, Select } from "./parts";
+import { NUMBER, Select, Threshold } from "./parts";
 import { CONDITIONS } from "./rule";
 
 interface Props {
@@ -85,14 +86,18 @@ function When({ source, change, isMetric }: Props & { isMetric: boolean }): VNod
     const test = kind === "above" || kind === "below" ? { [kind]: threshold } : kind !== "row" && { condition: kind };
     change({ ...source, above: undefined, below: undefined, condition: undefined, ...test });
   };
-  const scale = isMetric ? scaleOfQuery(search) : scaleOf(measure === "distinct" ? "" : of, unit);
+  const asked = { query: source.within ?? "", words: question ?? "", stages: "", range: rangeOf({ since: DAY / 24 }) };
+  // Only the node knows the unit of a column.
+  const table = usePolled(async signal => question && (await askTable(asked, signal)).data, null, question).data;
+  const column = table && table.columns[measuresIn(table)[0]];
+  const scale = column ? scaleIn(column)! : isMetric ? scaleOfQuery(search) : scaleOf(measure === "distinct" ? "" : of, unit);
   const isValid = NUMBER.test(threshold);
   return (
     <>
       <span>When</span>
       <div class="line">
         <Select name="Condition" value={kind} options={Object.entries(kinds)} choose={to => choose(to, threshold)} />
-        {!condition && kind !== "row" && <NumberField value={threshold} isValid={isValid} change={to => choose(kind, to)} />}
+        {!condition && kind !== "row" && <Threshold value={threshold} scale={scale} change={to => choose(kind, to)} />}
         {isValid && scale.units[0][1] && <span class="dim">That is {write(+threshold, scale)}.</span>}
       </div>
     </>
@@ -102,17 +107,8 @@ function When({ source, change, isMetric }: Props & { isMetric: boolean }): VNod
 /** Warns if a service or a field of the search has matched nothing for days. */
 export function UnmatchedSearch({ question, search: words = "", within = "", condition }: Source): VNode | null {
   const search = question ?? asText(words);
-  const [query, setQuery] = useState("");
-  useEffect(() => {
-    const running = new AbortController();
-    const ask = () =>
-      translateLasting({ query: within, words: search, trace: null }, [Date.now() - DAY, Date.now()], running.signal).then(
-        ({ query }) => setQuery(query),
-        // The preview shows the reason.
-        () => setQuery(""),
-      );
-    setTimeout(() => running.signal.aborted || ask(), QUIET);
-    return () => running.abort();
-  }, [search, within]);
+  const read = (signal: AbortSignal) => translateLasting({ query: within, words: search, trace: null }, rangeOf({ since: DAY }), signal);
+  // The preview shows the reason of a failure.
+  const query = usePolled(read, null, `${within} ${search}`, QUIET).data?.query;
   return query ? <Unmatched query={query} isWhole={condition === "silent"} /> : null;
 }

@@ -3,38 +3,13 @@
 import { signal } from "@preact/signals";
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { useAsked } from "../asked";
 import { count, length, visible } from "../format";
 import type { Labels } from "../lines";
+import { readTyped } from "../node";
 import { say } from "../toast";
 import { sentence } from "../translation";
-
-/** The last answer to a request, and the error if the request after it has failed. */
-export interface Asked<T> {
-  data?: T;
-  error?: string;
-}
-
-/** Sends a request, and again after each pause while the page is visible. Restarts when `key` changes. */
-export function usePolled<T>(read: (signal: AbortSignal) => Promise<T>, pause: number, key: unknown): Asked<T> {
-  const [asked, setAsked] = useState<Asked<T>>({});
-  useEffect(() => {
-    const running = new AbortController();
-    const { signal } = running;
-    const look = async () => {
-      const begun = performance.now();
-      if (!document.hidden)
-        await read(signal).then(
-          data => signal.aborted || setAsked({ data }),
-          error => signal.aborted || setAsked(({ data }) => ({ data, error: error.message })),
-        );
-      // A slow answer means much work, so it is asked for less often.
-      if (!signal.aborted) setTimeout(() => signal.aborted || look(), pause + 4 * (performance.now() - begun));
-    };
-    look();
-    return () => running.abort();
-  }, [key]);
-  return asked;
-}
+import { inScale, type Scale } from "../units";
 
 /** Counts the changes that this page has made. The view reads everything again after each. */
 export const changes = signal(0);
@@ -43,11 +18,14 @@ export const failure = signal("");
 
 export const refresh = (): void => void changes.value++;
 
+/** The groups of rules, whose versions the nodes keep. */
+export const GROUPS = { kind: "group", update: refresh } as const;
+
 /** Waits for a change, and says how it went. */
-export async function act(request: Promise<unknown>, success: string): Promise<void> {
+export async function act(request: Promise<unknown>, success: string | (() => unknown)): Promise<void> {
   failure.value = "";
   await request.then(
-    () => say(success),
+    () => (typeof success === "string" ? say(success) : success()),
     error => (failure.value = error.message),
   );
   refresh();
@@ -55,7 +33,7 @@ export async function act(request: Promise<unknown>, success: string): Promise<v
 
 /** The node names the position of a mistake in a text that the person has not written. */
 export const withoutPosition = (error: unknown): string =>
-  (error as Error).message.replace(/^line \d+, column \d+: /gm, "");
+  (error instanceof Error ? error.message : String(error)).replace(/^line \d+, column \d+: /gm, "");
 
 export const Problem = ({ text }: { text?: string }): VNode | null =>
   text ? (
@@ -115,19 +93,33 @@ export function Select<T>({ name, value, options, choose }: SelectProps<T>): VNo
   );
 }
 
-/** The threshold in the editor. */
-export const NumberField = (props: { value: string; isValid: boolean; change: (value: string) => void }): VNode => (
-  <input
-    ref={input => input?.setCustomValidity(props.isValid ? "" : "Type a number without a unit")}
-    class="threshold"
-    form="draft"
-    aria-label="Threshold"
-    aria-invalid={!props.isValid}
-    autocomplete="off"
-    value={props.value}
-    onInput={event => props.change(event.currentTarget.value.trim())}
-  />
-);
+export const NUMBER = /^-?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i;
+
+/** A number that can be typed with a unit. `change` gets it in the unit of `scale`, or nothing while there is none. */
+export function Threshold({ value, scale, change }: { value: string; scale: Scale; change: (value: string) => void }): VNode {
+  const [typed, setTyped] = useState(value);
+  const read = async (signal: AbortSignal) => (typed && !NUMBER.test(typed) ? (await readTyped({ amount: typed }, signal)).amount : null);
+  const amount = useAsked(read, typed).data;
+  const scaled = amount ? String(inScale(amount, scale) ?? "") : null;
+  useEffect(() => void (scaled !== null && change(scaled)), [scaled, typed]);
+  const onInput = ({ currentTarget: { value: text } }: { currentTarget: HTMLInputElement }) => {
+    setTyped(text);
+    change(NUMBER.test(text) ? text : "");
+  };
+  return (
+    <input
+      ref={input => input?.setCustomValidity(NUMBER.test(value) ? "" : "Type a number, with a unit that fits or with none")}
+      class="threshold"
+      form="draft"
+      aria-label="Threshold"
+      aria-invalid={!NUMBER.test(value) && !!typed}
+      autocomplete="off"
+      placeholder="number"
+      value={typed}
+      onInput={onInput}
+    />
+  );
+}
 
 /** Returns options for these numbers of minutes. */
 export const lengths = (...minutes: number[]): [number, string][] => minutes.map(n => [n * 60e3, length(n * 60e3)]);

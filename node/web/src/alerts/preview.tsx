@@ -1,7 +1,8 @@
 // Shows when a rule would have fired in the last days.
 
 import type { VNode } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
+import { usePolled } from "../asked";
 import { axis, useWidth } from "../canvas";
 import { count, length, moment } from "../format";
 import { keyOf } from "../metric";
@@ -25,34 +26,18 @@ const ROWS_MAX = 5;
 /** `group` is none while the rule is incomplete. A question is asked once for each step, which takes longer. */
 export function Preview({ group, isQuestion }: { group: string | null; isQuestion: boolean }): VNode {
   const [since, setSince] = useState(isQuestion ? "1h" : "3d");
-  const key = since + group;
-  const [state, setState] = useState<{ key: string; reply?: Reply<Trial>; error?: string }>({ key: "" });
-  useEffect(() => {
-    if (!group) return;
-    const running = new AbortController();
-    const ask = () =>
-      tryGroup(group, since, running.signal).then(
-        reply => running.signal.aborted || setState({ key, reply }),
-        error => running.signal.aborted || setState({ key, error: `there is no preview: ${withoutPosition(error)}` }),
-      );
-    const timer = setTimeout(ask, QUIET);
-    return () => {
-      clearTimeout(timer);
-      running.abort();
-    };
-  }, [key]);
-  const { reply, error } = state;
-  const isCurrent = state.key === key;
+  const read = async (signal: AbortSignal) => (group ? tryGroup(group, since, signal) : undefined);
+  const { data: reply, error, isOld } = usePolled(read, null, since + group, QUIET);
   return (
-    <section class={`preview${isCurrent ? "" : " old"}`} aria-label="Preview">
+    <section class={`preview${isOld ? " old" : ""}`} aria-label="Preview">
       <div class="line">
         <span>In the last</span>
         <Select name="Range of the preview" value={since} options={PAST} choose={setSince} />
         <span role="status">
-          {!group ? "" : !isCurrent ? <span class="dim">Looking…</span> : reply && <Verdict reply={reply} />}
+          {!group ? "" : isOld ? <span class="dim">Looking…</span> : reply && <Verdict reply={reply} />}
         </span>
       </div>
-      {isCurrent && <Problem text={error} />}
+      {!isOld && error && <Problem text={`there is no preview: ${withoutPosition(error)}`} />}
       {reply && <Timeline trial={reply.data} />}
     </section>
   );

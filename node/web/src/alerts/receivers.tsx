@@ -1,14 +1,13 @@
 // Says which receivers get alerts, and what to do if they would reach no person.
 
 import type { VNode } from "preact";
+import { usePolled } from "../asked";
 import { visible } from "../format";
 import { tenant } from "../node";
-import { HOME } from "../send";
 import { may } from "../session";
-import { Command, shellWord } from "../shell";
+import { adminFlags, Command, shellWord } from "../shell";
 import { sentence } from "../translation";
 import { type Reached, readReached, readReceivers, type Receiver } from "./api";
-import { usePolled } from "./parts";
 
 const takesAlerts = ({ kind }: Receiver): boolean => kind !== "remote_write";
 
@@ -52,8 +51,6 @@ function Names({ certain, possible }: Reached): VNode {
 
 export function Delivery({ receivers }: { receivers: Receiver[] }): VNode | null {
   const failing = receivers.filter(({ failing }) => failing);
-  const url = HOME.href.replace(/\/$/, "");
-  const node = /^http:\/\/(127\.0\.0\.1|localhost):3100$/.test(url) ? "" : ` --node ${shellWord(url)}`;
   const of = tenant.value && tenant.value !== "default" ? ` --tenant ${shellWord(tenant.value)}` : "";
   const lacksReceiver = !receivers.some(takesAlerts);
   if (!lacksReceiver && !failing.length) return null;
@@ -65,7 +62,7 @@ export function Delivery({ receivers }: { receivers: Receiver[] }): VNode | null
             <b>No receiver gets the alerts of this tenant,</b> so they appear only on this page.{" "}
             {may("admin") ? "Add one:" : "Ask an administrator to add one:"}
           </p>
-          <Command text={`logmesh alerts receiver add team --webhook URL${of}${node}`}>
+          <Command text={`logmesh alerts receiver add team --webhook URL${of}${adminFlags()}`}>
             or with --email, --pagerduty, --slack, --ntfy or --alertmanager.
           </Command>
         </>

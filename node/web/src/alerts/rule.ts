@@ -1,7 +1,7 @@
 // Writes the rule for a search. Typed text becomes only a quoted value: never LogQL, a template or the structure of YAML.
 
 import { writeLength } from "../time";
-import { read, type Scale } from "../units";
+import type { Scale } from "../units";
 import { questionOf } from "../words";
 import { textOf, UNPRINTABLE } from "./api";
 import { areValid, filled, type Pair } from "./labels";
@@ -42,22 +42,22 @@ export interface Draft {
   labels: Pair[];
 }
 
-/** The namespace of the rules that the page saves. Each has a group of its own, with the same name. */
+/** The namespace of the rules that the page saves. Each has a group of its own, with the name that the rule had first. */
 export const NAMESPACE = "page";
 
-/** Reads the threshold in the unit of the measure. None if it is no number, or if its unit does not fit. */
-export const thresholdOf = ({ threshold, scale }: Draft): number | null => read(threshold, scale);
+/** Returns the threshold in the unit of the measure, if there is one. */
+export const thresholdOf = ({ threshold }: Draft): number | null => (threshold ? +threshold : null);
 
 export const hasThreshold = (kind: Kind): boolean => kind === "above" || kind === "below";
 
 /** Returns the group with the rule, in YAML. None while the threshold or a label is wrong. */
-export function groupOf(draft: Draft): string | null {
+export function groupOf(draft: Draft, groupName = draft.name): string | null {
   const { name, kind, window, hold, words, within, stages, by } = draft;
   const threshold = hasThreshold(kind) ? thresholdOf(draft) : 0;
   if (threshold === null || !areValid(draft.labels)) return null;
   const labels = filled(draft.labels).map(([name, value]) => `\n      ${scalar(name)}: ${literal(value)}`);
   const lines = [
-    `name: ${scalar(name)}`,
+    `name: ${scalar(groupName)}`,
     `interval: ${draft.isMetric ? "1m" : intervalOf(window)}`,
     "rules:",
     `  - alert: ${scalar(name)}`,

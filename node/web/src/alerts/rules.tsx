@@ -3,15 +3,17 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { count, length, plural, visible } from "../format";
-import { KeptButton } from "../kept/dialog";
+import { KeptButton, titleOf } from "../kept/dialog";
 import { OwnerMark, OwnerWarning } from "../owners";
+import { Confirm } from "../picker";
 import { placeOf } from "../search";
 import { mayTry } from "../session";
 import { sentence } from "../translation";
+import { offerUndo } from "../versions";
 import { Link } from "./active";
 import { isAboutMesh, removeRule, type Rule } from "./api";
 import { editRule } from "./edit";
-import { act, ago, Badge, cut, Pairs, Rows } from "./parts";
+import { act, ago, Badge, cut, GROUPS, Pairs, Rows } from "./parts";
 import { NAMESPACE } from "./rule";
 import { SilenceButton } from "./silences";
 
@@ -114,7 +116,7 @@ function Summary({ rule, isOpen, toggle }: { rule: Rule; isOpen: boolean; toggle
         <button type="button" class="brief" aria-expanded={isOpen} onClick={toggle}>
           <Arrow />
           <bdi class="name">
-            {cut(name)} {alerts.length > 1 && <span class="dim">({count(alerts.length)})</span>}
+            {cut(titleOf({ rule: name, namespace: group.file, group: group.name }))} {alerts.length > 1 && <span class="dim">({count(alerts.length)})</span>}
           </bdi>
           <OwnerMark kind="group" scope={group.file} name={group.name} />
           <bdi class="dim mono wide">
@@ -146,7 +148,6 @@ function purposeOf({ annotations = {} }: Rule): string {
 function Details({ rule, showHistory }: { rule: Rule; showHistory: (name: string) => void }): VNode {
   const { name, group, query, duration, labels = {}, annotations = {} } = rule;
   const asked = { question: rule.source?.question ?? "", query: rule.source ? (rule.source.within ?? "") : query };
-  const [isAsking, setAsking] = useState(false);
   const evaluation = `every ${length(group.interval * 1000)}${group.node ? `, on ${visible(group.node)}` : ""}`;
   const facts: [string, VNode | string | false | null | undefined][] = [
     ["Query", !isAboutMesh(rule) && <span class="mono">{cut(rule.source ? rule.search! : query, 10_000)}</span>],
@@ -190,17 +191,15 @@ function Details({ rule, showHistory }: { rule: Rule; showHistory: (name: string
           </button>
         )}
         {mayTry("alert") && !isAboutMesh(rule) && (
-          <button
-            type="button"
-            class={`btn${isAsking ? " failure" : ""}`}
-            onClick={() => (isAsking ? act(removeRule(rule), "The rule is removed") : setAsking(true))}
-            onBlur={() => setAsking(false)}
+          <Confirm
+            label="Remove"
+            answer="Remove it for all"
+            run={() => act(removeRule(rule), () => offerUndo(GROUPS, group.name, "The rule is removed"))}
           >
-            {isAsking ? "Remove it for all" : "Remove"}
-          </button>
+            <OwnerWarning kind="group" scope={group.file} name={group.name} />
+          </Confirm>
         )}
       </div>
-      {isAsking && <OwnerWarning kind="group" scope={group.file} name={group.name} />}
     </div>
   );
 }

@@ -38,7 +38,7 @@ export function Silences({ silences }: { silences: Silence[] }): VNode {
       </header>
       {!silences.length && <p class="note">No alert is silenced.</p>}
       <Rows items={silences}>
-        {({ id, matchers, until, comment, author, selector }) => (
+        {({ id, matchers, until, comment, author, selector, is_foreign }) => (
           <li key={id}>
             <div class="what">
               <bdi class="mono">{matchers === ALL ? "All alerts" : cut(matchers, 1000)}</bdi>
@@ -46,7 +46,7 @@ export function Silences({ silences }: { silences: Silence[] }): VNode {
             </div>
             <span class="when">until {moment(Date.parse(until), 5)}</span>
             <span class="acts">
-              {mayTry("alert") && (
+              {mayTry("alert") && !is_foreign && (
                 <button
                   type="button"
                   class="btn"

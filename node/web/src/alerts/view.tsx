@@ -2,16 +2,18 @@
 
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { usePolled } from "../asked";
 import { FindBar } from "../findbar";
 import { count, plural, visible } from "../format";
 import { caller, mayTry } from "../session";
 import { type Figure, Summary } from "../summary";
+import { Changes } from "../versions";
 import { ActiveAlerts, alertsOf } from "./active";
 import { isAboutMesh, readReceivers, readRules, readSilences, type Receiver, type Rule, type Silence } from "./api";
 import { EditDialog } from "./edit";
 import { known } from "./firing";
 import { History } from "./history";
-import { changes, failure, Problem, usePolled } from "./parts";
+import { changes, failure, GROUPS, Problem } from "./parts";
 import { Delivery } from "./receivers";
 import { Rules, stateOf } from "./rules";
 import { SilenceDialog, Silences } from "./silences";
@@ -69,6 +71,7 @@ function Lists({ rules, silences }: { rules: Rule[]; silences?: Silence[] }): VN
       {rules.length > 0 && (!words.length || alerts.length > 0) && <ActiveAlerts alerts={alerts} />}
       {rules.every(isAboutMesh) && <NoRules />}
       {rules.length > 0 && <Rules rules={shown} isSearched={words.length > 0} showHistory={showHistory} />}
+      <Changes shelf={GROUPS} shown={changes.value} />
       {silences && <Silences silences={silences} />}
       <History {...{ rules, only, isWanted }} showAll={() => setOnly("")} />
     </>

@@ -1,7 +1,8 @@
 // A request to a language model as a conversation, in an open line. Its messages are always shown as text.
 
 import type { VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
+import { useAsked } from "../asked";
 import { count, plural, visible } from "../format";
 import { type Line, Lines } from "../lines";
 import { quote } from "../logql";
@@ -51,22 +52,16 @@ function useEvents(line: Line): [Line[], string] {
   const { labels, metadata, time } = line;
   const hasOthers = isOneMessage(line);
   const alone = metadata.span_id ? "looking for the other messages…" : "no span_id leads to other messages";
-  const [found, setFound] = useState<[Line[], string]>([[line], hasOthers ? alone : ""]);
-  useEffect(() => {
+  const read = async (signal: AbortSignal): Promise<[Line[], string] | undefined> => {
     if (!hasOthers || !metadata.span_id) return;
     const stream = Object.entries(labels).map(([name, value]) => `${name}=${quote(value)}`);
     const query = `{${stream.join(", ")}} | span_id=${quote(metadata.span_id)} | event_name=~"gen_ai.+"`;
     const lines = new Lines(query, [time - MARGIN, time + MARGIN], "oldest", () => undefined);
-    const stop = new AbortController();
-    const fail = () => setFound([[line], "the other messages could not be read"]);
-    lines.open(stop.signal).then(({ complete }) => {
-      const rows = [...lines.rows.value];
-      if (rows.length) setFound([rows, complete && lines.isWhole ? "" : "messages may be missing"]);
-      else fail();
-    }, fail);
-    return () => stop.abort();
-  }, [line]);
-  return found;
+    const reply = await lines.open(signal).catch(() => null);
+    if (!reply || !lines.rows.value.length) return [[line], "the other messages could not be read"];
+    return [[...lines.rows.value], reply.complete && lines.isWhole ? "" : "messages may be missing"];
+  };
+  return useAsked(read, line).data ?? [[line], hasOthers ? alone : ""];
 }
 
 const Turn = ({ message: { role, parts } }: { message: Message }): VNode => (

@@ -1,16 +1,18 @@
 // The rules that drop and sample lines: the dialog with the preview of a new one, their list, and the undo.
 
 import type { VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
-import { cut, Problem, Select, usePolled } from "../alerts/parts";
+import { useState } from "preact/hooks";
+import { cut, Problem, Select } from "../alerts/parts";
+import { useAsked, usePolled } from "../asked";
 import { Dialog } from "../dialog";
 import { count, plural, share as percent, visible } from "../format";
 import { change, getJson } from "../node";
 import { OwnerWarning } from "../owners";
+import { Confirm } from "../picker";
 import { may } from "../session";
-import { Command, shellWord } from "../shell";
+import { adminFlags, Command, shellWord } from "../shell";
 import { sentence } from "../translation";
-import { announce, changed, type Definition, type Effect, type ListedRule, post, type Share } from "./api";
+import { announce, changed, type Effect, type ListedRule, post, type Share } from "./api";
 
 /** The lines for which a rule is drafted. `oneIn` is 0 for a rule that drops them all. */
 export interface Draft {
@@ -41,9 +43,10 @@ export function RuleDialog({ draft, onClose }: { draft: Draft; onClose: () => vo
   const filter = share.filter + (spares ? ` | detected_level!~"${SERIOUS}"` : "");
   const { selector } = share;
   const rule = { name, action: oneIn ? "sample" : "drop", one_in: oneIn || undefined, tenant, selector, filter };
-  const effect = usePreview(rule);
+  const preview = async (signal: AbortSignal): Promise<Effect | null> => (may("admin") ? (await post("preview/rules", rule, signal)).json() : null);
+  const { data: effect, error } = useAsked(preview, JSON.stringify(rule), TYPING);
   const flags = Object.entries({ tenant, selector, filter }).map(([flag, text]) => `--${flag} ${shellWord(text)}`);
-  const command = ["logmesh rules add", shellWord(name), oneIn ? `--sample ${oneIn}` : "--drop", ...flags].join(" ");
+  const command = ["logmesh rules add", shellWord(name), oneIn ? `--sample ${oneIn}` : "--drop", ...flags].join(" ") + adminFlags();
   const apply = async (close: () => void) => {
     await post("rules", rule);
     await announce(name, `Rule ${name} now ${oneIn ? "samples" : "drops"} new lines. Stored ones stay.`);
@@ -70,8 +73,8 @@ export function RuleDialog({ draft, onClose }: { draft: Draft; onClose: () => vo
             <label for="rule-name">Name</label>
             <input id="rule-name" value={name} onInput={event => setName(event.currentTarget.value)} />
           </div>
-          <div class="preview" role="status" aria-busy={may("admin") && !effect}>
-            {may("admin") ? <Preview effect={effect} /> : "Trying or adding a rule needs the right “admin”."}
+          <div class="preview" role="status" aria-busy={may("admin") && !effect && !error}>
+            {may("admin") ? <Preview effect={effect} error={error} /> : "Trying or adding a rule needs the right “admin”."}
           </div>
           <Command text={command}>{""}</Command>
           <Problem text={failure} />
@@ -80,7 +83,7 @@ export function RuleDialog({ draft, onClose }: { draft: Draft; onClose: () => vo
               <button
                 type="button"
                 class="btn go"
-                disabled={!effect || effect instanceof Error}
+                disabled={!effect}
                 onClick={() => apply(close).catch(error => setFailure(error.message))}
               >
                 Apply on all nodes
@@ -93,24 +96,8 @@ export function RuleDialog({ draft, onClose }: { draft: Draft; onClose: () => vo
   );
 }
 
-/** Returns the effect of exactly this rule, once the node has worked it out. */
-function usePreview(rule: Definition): Effect | Error | null {
-  const key = JSON.stringify(rule);
-  const [answer, setAnswer] = useState<{ key: string; effect: Effect | Error }>();
-  useEffect(() => {
-    if (!may("admin")) return;
-    const running = new AbortController();
-    const show = (effect: Effect | Error) => running.signal.aborted || setAnswer({ key, effect });
-    const ask = async (): Promise<Effect> => (await post("preview/rules", rule, running.signal)).json();
-    setTimeout(() => ask().then(show, show), TYPING);
-    return () => running.abort();
-  }, [key]);
-  return answer?.key === key ? answer.effect : null;
-}
-
-function Preview({ effect }: { effect: Effect | Error | null }): VNode {
-  if (!effect) return <b>Trying the rule on recent lines …</b>;
-  if (effect instanceof Error) return <Problem text={effect.message} />;
+function Preview({ effect, error }: { effect?: Effect | null; error?: string }): VNode {
+  if (!effect) return error ? <Problem text={error} /> : <b>Trying the rule on recent lines …</b>;
   const { impact, notes, warnings } = effect;
   const found = impact?.tenants[0];
   const basis = found?.sampled ? `, judging by the newest ${count(found.sampled)}` : "";
@@ -182,9 +169,7 @@ export function Rules(): VNode | null {
                 ? `has matched nothing for ${effect.idle_days} days`
                 : `${plural(effect.records, "line")} dropped by this node and its forwarders since its start`}
             </span>
-            <button type="button" class="btn" aria-label={`Remove ${name}`} onClick={() => remove(name)}>
-              Remove
-            </button>
+            <Confirm label="Remove" name={name} answer="Remove for all" run={() => remove(name)} />
           </li>
         ))}
       </ul>

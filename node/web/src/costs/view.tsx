@@ -1,9 +1,10 @@
 // The view of costs: which services, hosts, levels and patterns write the most, and when the disks are full.
 
 import type { ComponentChildren, VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { Link } from "../alerts/active";
 import { cut, Select } from "../alerts/parts";
+import { useAsked } from "../asked";
 import { bytes, count, moment, plural, share as percent, visible } from "../format";
 import { gapsOf } from "../gaps";
 import { askOwn, type Reply, tenant } from "../node";
@@ -32,19 +33,11 @@ interface Asked {
 
 /** Asks twice, because patterns take much longer than the rest. */
 function useCosts(since: string, query: string): Asked {
-  const [asked, setAsked] = useState<Asked>({});
-  useEffect(() => {
-    const running = new AbortController();
-    const ask = (patterns?: number) => askOwn<Report>("costs", { since, query, patterns }, running.signal);
-    const load = async () => {
-      setAsked({ reply: await ask(0) });
-      setAsked({ reply: await ask(), isDone: true });
-    };
-    setAsked({});
-    load().catch(error => running.signal.aborted || setAsked(now => ({ ...now, error: error.message, isDone: true })));
-    return () => running.abort();
-  }, [since, query, tenant.value]);
-  return asked;
+  const key = JSON.stringify([since, query, tenant.value]);
+  const first = useAsked(signal => askOwn<Report>("costs", { since, query, patterns: 0 }, signal), key);
+  const all = useAsked(async signal => first.data && askOwn<Report>("costs", { since, query }, signal), first.data ?? key);
+  const error = first.error ?? all.error;
+  return { reply: all.data ?? first.data, error, isDone: !!(all.data ?? error) };
 }
 
 export function Costs(): VNode {

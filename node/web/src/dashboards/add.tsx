@@ -3,12 +3,13 @@
 import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { cut, Problem, Select, usePolled } from "../alerts/parts";
+import { cut, Problem, Select } from "../alerts/parts";
+import { usePolled } from "../asked";
 import { Dialog } from "../dialog";
 import { isLogQuery } from "../logql";
 import { OwnerWarning } from "../owners";
 import { binOf, outlineOf } from "../question";
-import { answer, type Place, place } from "../search";
+import { answer, type Place, place, runTyped } from "../search";
 import { mayTry } from "../session";
 import { type Span, writeLength } from "../time";
 import { say } from "../toast";
@@ -22,7 +23,9 @@ import { openBoard } from "./link";
 /** The panel with which the dialog has opened; none while it is closed. */
 const opened = signal<{ first: Content; span: Span } | null>(null);
 
-export function addToDashboard(): void {
+export async function addToDashboard(): Promise<void> {
+  // Only the node can tell words from a metric query.
+  await runTyped();
   if (mayTry("save")) opened.value = { first: contentOf(place.value), span: place.value.span };
 }
 

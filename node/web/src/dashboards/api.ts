@@ -1,9 +1,11 @@
 // Dashboards as the nodes store them, and the requests for them. `deploy/manual/reference/dashboard-files.md` describes the fields.
 
 import type { Narrow, Present } from "../narrow";
-import { ask, bounds, getJson, request } from "../node";
+import { ask, bounds, getJson, type Params, request } from "../node";
 import type * as api from "../openapi";
 import type { Outline } from "../question";
+import { hasStatus } from "../send";
+import { session } from "../session";
 import type { Range } from "../time";
 import type { Box } from "./layout";
 import type { Settings } from "./quality";
@@ -50,18 +52,37 @@ export const readOne = (id: string): Promise<Saved> => getJson(`${ALL_PATH}/${en
 export const readHistory = (id: string, signal: AbortSignal): Promise<Saved[]> =>
   getJson(`${ALL_PATH}/${encodeURIComponent(id)}/history`, signal);
 
-/** Saves a change of `base`, or a new dashboard. The node refuses it if `base` is outdated, or if the name is taken. */
-export async function save(dashboard: Dashboard, base?: Saved): Promise<Saved> {
-  const body = JSON.stringify({ dashboard, id: base?.id, version: base?.version ?? "" });
-  return (await request(PATH, {}, { method: "POST", body, headers: { "Content-Type": "application/json" } })).json();
+/** The versions that this page has saved and not taken back, by dashboard. Without tokens, a node cannot tell users apart. */
+const own = new Map<string, string[]>();
+/** Milliseconds until a change is sent again whose answer was lost. The node makes it only once. */
+const REPEAT_PAUSE = 1000;
+
+const post = (path: string, params: Params, options?: RequestInit): Promise<Response> =>
+  request(path, params, { method: "POST", ...options }).catch(async error => {
+    if (!hasStatus(error, 0)) throw error;
+    await new Promise(done => setTimeout(done, REPEAT_PAUSE));
+    return request(path, params, { method: "POST", ...options });
+  });
+
+/** Saves a change of `old`, or a new dashboard. Later changes of other parts stay, and `force` replaces those of the same part. */
+export async function save(dashboard: Dashboard, old?: Saved, more?: { base?: Dashboard; force?: boolean }): Promise<Saved> {
+  const body = JSON.stringify({ dashboard, id: old?.id, version: old?.version ?? "", ...more });
+  const saved: Saved = await (await post(PATH, {}, { body, headers: { "Content-Type": "application/json" } })).json();
+  if (saved.version !== old?.version) own.set(saved.id, [...(own.get(saved.id) ?? []), saved.version]);
+  return saved;
 }
 
 export const remove = async ({ id, version }: Saved): Promise<Saved> =>
   (await request(PATH, { id, version }, { method: "DELETE" })).json();
 
-/** Takes back the last change, or restores the version `to`. */
-export const undo = async ({ id, version }: Saved, to?: string): Promise<Saved> =>
-  (await request(`${PATH}/undo`, { id, version, to }, { method: "POST" })).json();
+export const canUndo = ({ id }: Saved): boolean => !!own.get(id)?.length || !!session().token;
+
+/** Takes back a removal or the last change of this user, or restores the version `to`. */
+export async function undo({ id, removed }: Saved, to?: string): Promise<Saved> {
+  const of = to || removed ? undefined : own.get(id)?.pop();
+  const send = of || to ? post : (path: string, params: Params) => request(path, params, { method: "POST" });
+  return (await send(`${PATH}/undo`, { id, of, to })).json();
+}
 
 /** Returns the values of a label in the selected streams, or without a label the names of all. */
 export const askLabels = (label: string, query: string | undefined, range: Range, signal?: AbortSignal) =>

@@ -1,14 +1,13 @@
-// The dialogs of a dashboard: for a panel, for its settings, and for its history.
+// The dialogs of a dashboard: for a panel, and for its settings.
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { Problem, Select, usePolled } from "../alerts/parts";
+import { Select } from "../alerts/parts";
 import { Dialog } from "../dialog";
-import { length, moment, visible } from "../format";
+import { length } from "../format";
 import { may } from "../session";
 import { parseLength, writeLength } from "../time";
-import { sentence } from "../translation";
-import { type Content, type Dashboard, NAME_MAX, readHistory, type Saved } from "./api";
+import { type Content, type Dashboard, NAME_MAX } from "./api";
 import { Field, finished, Form, PanelFields } from "./form";
 import { type Frame, pauseOf, refreshesWith } from "./frame";
 
@@ -110,48 +109,6 @@ export function SettingsDialog({
               </label>
             </div>
           )}
-        </Form>
-      )}
-    </Dialog>
-  );
-}
-
-/** Milliseconds between two readings of the history. */
-const HISTORY_PAUSE = 10e3;
-
-interface HistoryProps {
-  saved: Saved;
-  /** None for a reader. */
-  restore?: (version: string) => Promise<unknown>;
-  onClose: () => void;
-}
-
-export function HistoryDialog({ saved, restore, onClose }: HistoryProps): VNode {
-  const { data, error } = usePolled(signal => readHistory(saved.id, signal), HISTORY_PAUSE, saved.id);
-  const entry = ({ version, change, author, saved: time, removed }: Saved): VNode => (
-    <li key={version}>
-      <div class="what">
-        <bdi>{sentence(change || "saved")}</bdi>
-        <span class="dim">{[moment(Date.parse(time)), author && visible(author)].filter(Boolean).join(" · ")}</span>
-      </div>
-      {version === saved.version ? (
-        <span class="dim">Shown</span>
-      ) : (
-        restore &&
-        !removed && (
-          <button type="submit" class="btn box" value={version}>
-            Restore
-          </button>
-        )
-      )}
-    </li>
-  );
-  return (
-    <Dialog title="History" class="draft narrow" onClose={onClose}>
-      {close => (
-        <Form submit={version => restore!(version)} close={close} buttons={null}>
-          <ul class="entries versions">{data?.map(entry)}</ul>
-          <Problem text={error} />
         </Form>
       )}
     </Dialog>

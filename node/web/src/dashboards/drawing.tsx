@@ -37,7 +37,7 @@ export function Drawing(props: DrawingProps): VNode {
   if (lines?.length) return <Excerpt {...props} lines={lines} />;
   if (!patterns?.length) return <p class="nothing">{values || answered ? "No values" : "No lines"} in this range</p>;
   const filter = (op: "|>" | "!>", pattern: string) =>
-    go({ ...searchFor(withPattern(query, op, pattern), range), tab: op === "|>" ? "lines" : "patterns" });
+    go({ ...searchFor(withPattern(query, op, pattern, patterns), range), tab: op === "|>" ? "lines" : "patterns" });
   return (
     <div class="patterns scrolls" role="group" aria-label={props.title} tabIndex={0}>
       <PatternList patterns={patterns} range={range} filter={filter} />

@@ -2,13 +2,15 @@
 
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { act, changes, cut, failure, Problem, Rows, usePolled } from "../alerts/parts";
+import { act, changes, cut, failure, Problem, Rows } from "../alerts/parts";
+import { usePolled } from "../asked";
 import { FindBar } from "../findbar";
 import { count, moment, plural, visible } from "../format";
 import { OwnerMark } from "../owners";
 import { HOSTS } from "../readable";
 import { mayTry } from "../session";
 import type { Range } from "../time";
+import { Lost } from "../versions";
 import { overviewOf } from "./address";
 import { askLabels, type Dashboard, readAll, readRemoved, save, type Saved, undo } from "./api";
 import { SettingsDialog } from "./dialogs";
@@ -51,6 +53,9 @@ export function List(): VNode {
           </button>
         )}
       </FindBar>
+      {saved.data?.flat().map(one => (
+        <Lost key={one.id} latest={one} restore={to => act(undo(one, to), "Done")} />
+      ))}
       <Problem text={failure.value || saved.error || sources.error} />
       <section aria-label="Dashboards">
         <header>

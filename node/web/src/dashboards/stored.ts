@@ -17,7 +17,8 @@ export class Stored {
   /** Why the last change has failed. */
   readonly refused = signal("");
   private last: Promise<unknown> = Promise.resolve();
-  private waiting: Dashboard | null = null;
+  /** The change that waits for further keys, and what was shown before it. */
+  private waiting: { dashboard: Dashboard; base?: Dashboard } | null = null;
   private timer = 0;
 
   constructor(private readonly id: string) {}
@@ -37,7 +38,8 @@ export class Stored {
 
   /** Shows a change, and saves it. If the node refuses it, the saved version returns. */
   show(dashboard: Dashboard, mayWait = false): void {
-    this.draft.value = this.waiting = dashboard;
+    this.waiting = { dashboard, base: this.waiting?.base ?? this.draft.value ?? this.saved.value!.dashboard };
+    this.draft.value = dashboard;
     clearTimeout(this.timer);
     if (mayWait) this.timer = window.setTimeout(() => this.flush(), KEY_PAUSE);
     else this.flush();
@@ -45,10 +47,10 @@ export class Stored {
 
   /** Saves the change that waits for further keys. */
   flush(): void {
-    const dashboard = this.waiting;
+    const { dashboard, base } = this.waiting ?? {};
     this.waiting = null;
     if (!dashboard) return;
-    this.attempt(base => save(dashboard, base)).then(() => {
+    this.attempt(old => save(dashboard, old, { base })).then(() => {
       if (this.draft.value === dashboard) this.draft.value = null;
     });
   }
@@ -71,7 +73,7 @@ export class Stored {
       () => true,
       error => {
         this.draft.value = this.waiting = null;
-        this.refused.value = error.message;
+        this.refused.value = hasStatus(error, 400, 403, 404, 409) ? `nothing was changed: ${error.message}` : error.message;
         this.load();
         return false;
       },

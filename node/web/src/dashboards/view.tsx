@@ -3,17 +3,20 @@
 import type { VNode } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { Problem } from "../alerts/parts";
+import { useAsked } from "../asked";
 import { OwnerWarning } from "../owners";
 import { place } from "../search";
+import { hasStatus } from "../send";
 import { mayTry } from "../session";
 import { rangeOf, writeLength } from "../time";
 import { say } from "../toast";
 import { sentence } from "../translation";
+import { HistoryDialog, Lost } from "../versions";
 import { withPanel } from "./add";
 import type { Board } from "./address";
-import { type Content, type Dashboard, remove, save, type Saved, undo } from "./api";
+import { canUndo, type Content, type Dashboard, readHistory, remove, save, type Saved, undo } from "./api";
 import { BoardView } from "./board";
-import { HistoryDialog, PanelDialog, SettingsDialog } from "./dialogs";
+import { PanelDialog, SettingsDialog } from "./dialogs";
 import { type Frame, spanOf } from "./frame";
 import { compacted, sizeOf } from "./layout";
 import { BoardLink, openBoard } from "./link";
@@ -54,18 +57,10 @@ const Absent = ({ error, retry }: { error?: string; retry: () => void }): VNode 
 );
 
 function Overview({ board }: { board: Board }): VNode {
-  const [{ dashboard, error }, setState] = useState<{ dashboard?: Dashboard; error?: string }>({});
   const [attempt, setAttempt] = useState(0);
   const [isSaving, setSaving] = useState(false);
   const span = spanOf(board);
-  useEffect(() => {
-    const running = new AbortController();
-    generate(board.overview!, rangeOf(span), running.signal).then(
-      dashboard => setState({ dashboard }),
-      error => setState({ error: error.message }),
-    );
-    return () => running.abort();
-  }, [attempt]);
+  const { data: dashboard, error } = useAsked(signal => generate(board.overview!, rangeOf(span), signal), attempt);
   if (!dashboard) return <Absent error={error} retry={() => setAttempt(attempt + 1)} />;
   const first = { ...dashboard, since: "since" in span ? writeLength(span.since) : undefined };
   const actions = mayTry("save") && <Action run={() => setSaving(true)}>Save as dashboard</Action>;
@@ -101,7 +96,7 @@ function SavedBoard({ board }: { board: Board }): VNode {
       {saved.editable ? (
         <>
           <Action run={() => open("panel")}>Add panel</Action>
-          <Action run={takeBack}>Undo</Action>
+          <Action run={() => (canUndo(saved) ? takeBack() : open("history"))}>Undo</Action>
           <Action run={() => open("history")}>History</Action>
           <Action run={() => open("settings")}>Settings</Action>
         </>
@@ -125,8 +120,9 @@ function SavedBoard({ board }: { board: Board }): VNode {
       {frame => (
         <>
           {saved.editable && <OwnerWarning kind="dashboard" id={saved.id} />}
-          <Problem text={stored.refused.value && `nothing was changed: ${stored.refused.value}`} />
-          <Dialogs {...{ opened, stored, saved, dashboard, frame }} onClose={() => open(null)} />
+          <Lost latest={saved} restore={to => stored.attempt(old => undo(old, to))} />
+          <Problem text={stored.refused.value} />
+          <Dialogs key={opened} {...{ opened, stored, saved, dashboard, frame }} onClose={() => open(null)} />
         </>
       )}
     </BoardView>
@@ -142,12 +138,22 @@ interface DialogsProps {
   onClose: () => void;
 }
 
-function Dialogs({ opened, stored, saved, dashboard, frame, onClose }: DialogsProps): VNode | null {
-  const submit = (changed: Dashboard) => stored.change(base => save(changed, base));
+function Dialogs({ opened, stored, saved, dashboard: shown, frame, onClose }: DialogsProps): VNode | null {
+  // A form changes the version with which it has opened.
+  const [dashboard] = useState(shown);
+  const [force, setForce] = useState(false);
+  const submit = (changed: Dashboard) =>
+    stored
+      .change(old => save(changed, old, { base: dashboard, force }))
+      .catch(error => {
+        if (!hasStatus(error, 409) || !error.message.includes("meanwhile")) throw error;
+        setForce(true);
+        throw new Error(`${error.message}. Save again to replace that change; History keeps it`);
+      });
   const { panels } = dashboard;
   if (opened === null) return null;
   if (opened === "history")
-    return <HistoryDialog {...{ saved, onClose }} restore={to => stored.change(base => undo(base, to))} />;
+    return <HistoryDialog read={signal => readHistory(saved.id, signal)} restore={to => stored.change(old => undo(old, to.version))} onClose={onClose} />;
   if (opened === "settings") {
     const discard = () => stored.change(remove).then(() => openBoard());
     return <SettingsDialog title="Settings" first={dashboard} remove={discard} {...{ submit, onClose }} />;

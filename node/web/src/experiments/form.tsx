@@ -1,8 +1,9 @@
 // The form that describes an experiment.
 
 import type { ComponentChildren, VNode } from "preact";
-import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { cut } from "../alerts/parts";
+import { usePolled } from "../asked";
 import { Icon } from "../icon";
 import { RangeButton } from "../range";
 import type { Span } from "../time";
@@ -264,14 +265,8 @@ const FIELDS_MAX = 200;
 
 /** Returns the fields of the last source. Without them a name can still be typed, so a failure is not shown. */
 function useFields(source?: Source): [string, string][] {
-  const [fields, setFields] = useState<[string, string][]>([]);
-  useEffect(() => {
-    if (!source?.words) return;
-    const running = new AbortController();
-    sampleFields(source.words, source.span, running.signal).then(setFields, () => undefined);
-    return () => running.abort();
-  }, [source?.words]);
-  return fields.slice(0, FIELDS_MAX);
+  const read = async (signal: AbortSignal) => (source?.words ? sampleFields(source.words, source.span, signal) : []);
+  return (usePolled(read, null, source?.words).data ?? []).slice(0, FIELDS_MAX);
 }
 
 /** A choice. The option with the empty key is the node's default. */

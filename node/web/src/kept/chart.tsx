@@ -3,7 +3,8 @@
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { Source } from "../alerts/api";
-import { lengths, Problem, Select, usePolled } from "../alerts/parts";
+import { lengths, Problem, Select } from "../alerts/parts";
+import { usePolled } from "../asked";
 import { count, length, plural } from "../format";
 import { gapsOf } from "../gaps";
 import { summarise } from "../graph";
@@ -12,6 +13,7 @@ import type { Curve, Point } from "../metric";
 import type { Narrow } from "../narrow";
 import { askOwn, type Series } from "../node";
 import type * as api from "../openapi";
+import { adminFlags } from "../shell";
 import { Chart } from "../plot";
 import { type Range, writeLength } from "../time";
 import { read, scaleOfQuery } from "../typed";
@@ -59,7 +61,7 @@ export function KeptChart(kept: Kept): VNode {
       <Problem text={error ?? (reply && gapsOf(reply).join("; "))} />
       {reply && !keep && (
         <p class="note">
-          Nothing is kept until an administrator runs <code>logmesh retention set samples --keep 400d</code>.
+          Nothing is kept until an administrator runs <code>logmesh retention set samples --keep 400d{adminFlags()}</code>.
         </p>
       )}
       {reply && (reply.data.points.length ? <Drawing {...kept} samples={reply.data} /> : <p class="note">Choose a longer range.</p>)}

@@ -4,7 +4,8 @@ import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { type Rule, saveGroup, textOf } from "../alerts/api";
-import { cut, lengths, Problem, Select, usePolled, withoutPosition } from "../alerts/parts";
+import { cut, lengths, Problem, Select, withoutPosition } from "../alerts/parts";
+import { usePolled } from "../asked";
 import { post } from "../costs/api";
 import { Field, Form } from "../dashboards/form";
 import { Dialog } from "../dialog";
@@ -56,7 +57,7 @@ export const KeptWarning = ({ labels }: { labels?: Labels }): VNode | null =>
 export function KeepDialog(): VNode | null {
   const shown = opened.value;
   if (!shown) return null;
-  const title = "place" in shown ? `Kept chart: ${cut(shown.place.rule, 60)}` : "Keep this chart";
+  const title = "place" in shown ? `Kept chart: ${cut(titleOf(shown.place), 60)}` : "Keep this chart";
   return (
     <Dialog key={title} title={title} class="draft kept" onClose={() => (opened.value = null)}>
       {() => ("place" in shown ? <KeptChart {...shown} /> : <Keeping {...shown} />)}
@@ -66,6 +67,12 @@ export function KeepDialog(): VNode | null {
 
 const [NAMESPACE, CLASS] = ["kept", "samples"];
 const [MINUTE, HOUR] = [60e3, 3600e3];
+
+const recordFor = (name: string): string => name.replace(/[^\w:]+/g, "_").replace(/^\d/, "_$&");
+
+/** Returns the name of a rule, or that of its group if the page has made the name of a metric of that. */
+export const titleOf = ({ rule, namespace, group }: Kept["place"]): string =>
+  namespace === NAMESPACE && rule === recordFor(group) ? group : rule;
 
 /** Returns the retention of samples: empty if it is not set, and none if only an admin could tell. */
 async function readKeep(signal?: AbortSignal): Promise<string | null> {
@@ -85,7 +92,7 @@ function Keeping({ query, question, format }: Draft): VNode {
   const source = question ? { question, within: query === ALL ? undefined : query } : undefined;
   const submit = async () => {
     const group = name.trim();
-    const record = group.replace(/[^\w:]+/g, "_").replace(/^\d/, "_$&");
+    const record = recordFor(group);
     const rules = [{ record, ...(source ?? { expr: query }), labels: { logmesh_keep: "true", logmesh_format: format } }];
     if (known === "" && (await readKeep()) === "") await post("retention", { class: CLASS, keep });
     const text = textOf({ name: group, interval: writeWindow(interval), rules });

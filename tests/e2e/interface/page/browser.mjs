@@ -10,7 +10,7 @@ export const nodes = process.argv.slice(2);
 /** The headers with the right to do everything. */
 export const admin = process.env.ADMIN_TOKEN ? { authorization: `Bearer ${process.env.ADMIN_TOKEN}` } : {};
 /** Most milliseconds of a wait. Only a failing test waits so long, or one on a very busy machine. */
-const DEADLINE = 60_000;
+const DEADLINE = +(process.env.LOGMESH_TEST_PAGE_DEADLINE ?? 60_000);
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const answers = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 

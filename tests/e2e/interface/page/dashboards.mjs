@@ -190,8 +190,9 @@ async function arrange(page, id) {
   );
   await button(page, "Change Failures").click();
   await button(page, "Remove").click();
-  await page.getByText("Nothing was changed").waitFor();
   await shows(page.locator("h1"), ["Edge"]);
+  await complete(page, 3);
+  await button(page, "Undo").click();
   await complete(page, 4);
 }
 

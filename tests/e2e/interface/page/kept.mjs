@@ -29,7 +29,7 @@ await run(async (/** @type {(url: string) => Promise<import("playwright-core").P
   await page.emulateMedia({ colorScheme: "dark" });
   await page.setViewportSize({ width: 390, height: 900 });
   await page.goto(`${nodes[0]}/alerts`);
-  await page.getByRole("button", { name: "Shop_statuses" }).click();
+  await page.getByRole("button", { name: "Shop statuses" }).click();
   await page.getByRole("button", { name: "Kept chart" }).click();
   await dialog.getByLabel("Range").selectOption({ label: "365 d" });
   await dialog.getByText("364 points without samples").waitFor();

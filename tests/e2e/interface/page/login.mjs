@@ -111,12 +111,12 @@ async function withProvider(page) {
   // The first token is short-lived. The tail must outlast it.
   provider.lifetime = 10;
   await signInAs(page, "shop+web");
-  await shows(page, "line of the web");
+  await shows(page, "line of the shop");
   const { token } = JSON.parse(await page.evaluate(() => localStorage.getItem("logmesh.session:/")));
   provider.lifetime = 3600;
-  await follow(page, "web", "before the renewal");
+  await follow(page, "shop", "before the renewal");
   await eventually(async () => assert.equal((await call("/logmesh/v1/whoami", { token })).status, 401));
-  await send("web", "after the renewal");
+  await send("shop", "after the renewal");
   await shows(page, "after the renewal");
   assert.deepEqual(page.problems, []);
 }

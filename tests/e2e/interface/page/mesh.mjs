@@ -27,7 +27,7 @@ await run(async open => {
   });
   for (const title of ["Stored", "Disk used", "Free"]) assert.equal(await cell("b", title), "–");
   const commands = await page.locator(".away-advice code").allTextContents();
-  assert.deepEqual(commands, ["logmesh run --replace b", "logmesh forget b"]);
+  assert.deepEqual(commands, ['replace = "b"', "[node]", `logmesh forget b --node ${nodes[0]}`]);
   await look(page, "away");
 
   const large = hundred(await status());
