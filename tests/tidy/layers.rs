@@ -160,7 +160,7 @@ const ACCESS: Layers =
 const INTAKE: Layers =
     &[("basics", "pace rules"), ("forwarders", "forwarders forwarding"), ("entrances", "intake listen")];
 const ADMIN: Layers = &[
-    ("state", "forecast views dashboards rules quotes archive services"),
+    ("state", "forecast views versions dashboards rules quotes archive services saving"),
     ("work", "changes objects tables transfer jobs"),
 ];
 

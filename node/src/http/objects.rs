@@ -34,7 +34,7 @@ pub(super) async fn compare(
     {
         return Err(Refused::bad_request(format!("{key}: this tenant is called default here; nothing was changed")));
     }
-    let ((table, doubts), services) = (objects::agreed(&app).await?, app.services.clone());
+    let ((table, doubts), services) = (logmesh_admin::agreed(&app).await?, app.services.clone());
     let comparison = app.queries.run_blocking(move || objects::compare(&services, &table, wanted)).await?;
     Ok(SortedJson(Comparison { doubts, ..comparison }))
 }

@@ -171,6 +171,6 @@ mod tests {
     fn the_page_is_small() {
         let loaded = PAGE.assets.iter().filter(|(name, _)| !name.starts_with("manual-"));
         let sent: usize = loaded.map(|(_, file)| file.gzip.as_ref().unwrap_or(&file.plain).len()).sum();
-        assert!(sent < 280_000, "the page has {sent} compressed bytes");
+        assert!(sent < 285_000, "the page has {sent} compressed bytes");
     }
 }

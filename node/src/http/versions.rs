@@ -3,7 +3,8 @@
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
-use logmesh_admin::versions::{self, Planned, Undo, VersionError, present};
+use logmesh_admin::saving::{self, present};
+use logmesh_admin::versions::{Planned, Undo, VersionError};
 use logmesh_api::versions::Saved;
 use logmesh_runtime::policies::PolicyTable;
 use logmesh_runtime::policies::slots::Writer;
@@ -24,13 +25,16 @@ pub(super) async fn list(State(app): State<SharedApp>, caller: Caller, uri: Uri)
     Ok(SortedJson(app.queries.run_blocking(list).await?))
 }
 
-/// `POST /logmesh/v1/versions/undo?id=…&of=…&to=…`, and the same for groups.
+/// `POST /logmesh/v1/versions/undo?id=…&version=…&of=…&to=…`, and the same for groups.
 pub(super) async fn undo(State(app): State<SharedApp>, caller: Caller, uri: Uri, body: Body) -> Answer<Saved> {
     let (_, client) = (caller.writable_tenant()?, caller.client()?);
-    let params = Params::read(&uri, &body::read_form(body, FORM_BYTES_MAX).await?).only(&["id", "of", "to"])?;
-    let (id, undo) = (params.required("id")?.to_owned(), undo_of(&params));
-    let saved =
-        write(&app, &caller, move |table, writer| Ok(present::undo(table, &client, (&id, &undo), writer)?)).await?;
+    let params =
+        Params::read(&uri, &body::read_form(body, FORM_BYTES_MAX).await?).only(&["id", "version", "of", "to"])?;
+    let (id, version, undo) = (params.required("id")?.to_owned(), expected(&params), undo_of(&params));
+    let saved = write(&app, &caller, move |table, writer| {
+        Ok(present::undo(table, &client, (&id, version.as_deref(), &undo), writer)?)
+    })
+    .await?;
     caller.audit(&params.with("name", &saved.name).with("version", &saved.version));
     Ok(SortedJson(saved))
 }
@@ -50,10 +54,10 @@ pub(super) async fn write<T: Send + 'static>(
     caller: &Caller,
     plan: impl FnOnce(&PolicyTable, Writer) -> Planned<T, Refused> + Send + 'static,
 ) -> Result<T, Refused> {
-    versions::write(app, &app.policies.operator_turn().await, caller.author(), plan).await
+    saving::write(app, &app.policies.operator_turn().await, caller.author(), plan).await
 }
 
-/// Maximum size of the form of an undo, which has three ids.
+/// Maximum size of the form of an undo, which has only ids.
 const FORM_BYTES_MAX: usize = 4096;
 
 impl From<VersionError> for Refused {

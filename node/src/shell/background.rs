@@ -65,7 +65,7 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
         jobs.spawn("coalesce", app.clone(), |app| tasks::coalesce(app).boxed());
         jobs.spawn("cross-checks", app.clone(), |app| app.queries.keep_cross_checks().map(Ok).boxed());
         jobs.spawn("doubts", app.clone(), |app| doubts::remove_ended(app).boxed());
-        jobs.spawn("versions", app.clone(), |app| logmesh_admin::versions::settle(app).boxed());
+        jobs.spawn("versions", app.clone(), |app| logmesh_admin::saving::settle(app).boxed());
         jobs.spawn("contacts", app.clone(), |app| contacts::keep(app).boxed());
         jobs.spawn("facts", app.clone(), |app| facts::announce(app).boxed());
         kubernetes::start(app, events::start(app));

@@ -3,7 +3,7 @@
 import { count, plural } from "./format";
 import { findFields, isAmount } from "./fields";
 import { type Line, Lines } from "./lines";
-import { lines, note } from "./search";
+import { complete, lines, note } from "./search";
 import type { Answered, Cell } from "./table";
 import { say } from "./toast";
 
@@ -27,7 +27,7 @@ export async function download(format: Format): Promise<void> {
   while (all.hasNewer.value && rows.length < LINES_MAX) rows.push(...(await all.more(1, PAGE)));
   const [name, kind, text] = WRITERS[format];
   saveFile(name, shown.range[0], new Blob(text(rows), { type: kind }));
-  say(all.hasNewer.value ? `Saved the first ${count(rows.length)} lines` : `Saved ${count(rows.length)} lines`);
+  say(`Saved ${all.hasNewer.value ? "the first " : ""}${count(rows.length)} lines${complete.value ? "" : ". Some may be missing."}`);
 }
 
 /** Saves the values as the nodes have given them: durations in seconds, sizes in bytes, and shares from 0 to 1. */

@@ -7,7 +7,7 @@ import { Icon } from "./icon";
 import { focusActive } from "./list";
 import { isLabelled, isLogQuery, levelsOf, quote, withFilter, withLevels, withStage, type Filter } from "./logql";
 import { withSaved } from "./saved";
-import { answer, go, place, type Place } from "./search";
+import { answer, go, place, type Place, runTyped } from "./search";
 import { copy } from "./toast";
 import { isTerm, levelsIn, takesWords, withLevelTerms, withTerm } from "./words";
 
@@ -24,7 +24,8 @@ export function chosenLevels(): string[] {
 }
 
 /** Limits the search to these levels, or removes the limit if it has just them. */
-export function chooseLevels(levels: string[]): Promise<void> {
+export async function chooseLevels(levels: string[]): Promise<void> {
+  await runTyped();
   const { query, words } = place.value;
   return refine(
     takesWords(place.value) ? { words: withLevelTerms(words, levels) } : { query: withLevels(query, levels) },
@@ -33,6 +34,7 @@ export function chooseLevels(levels: string[]): Promise<void> {
 
 /** Adds filters to the search: as words, unless it is in LogQL and that can express them. `more` changes the place before that. */
 export async function filter(filters: Filter | Filter[], more: Partial<Place> = {}): Promise<void> {
+  await runTyped();
   const { query, words } = { ...place.value, ...more };
   if (!isLogQuery(query)) return;
   const all = [filters].flat();
@@ -68,7 +70,8 @@ export function Value({ filter: of, ...rest }: ValueProps): VNode {
 
 /** A value that is no field, such as one in a list. Its buttons look for its text. */
 export function Unnamed({ value, ...rest }: Omit<ValueProps, "filter"> & { value: string }): VNode {
-  const narrow = (isKept: boolean) => () => {
+  const narrow = (isKept: boolean) => async () => {
+    await runTyped();
     const { query, words } = place.value;
     if (!value.trim()) return;
     if (takesWords(place.value)) refine({ words: `${words} ${isKept ? "" : "-"}${beginning(value)}`.trim() });

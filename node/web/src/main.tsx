@@ -214,6 +214,8 @@ function switchTheme(): void {
 const RETRY_PAUSE = 2000;
 
 async function start(): Promise<void> {
+  // The address may be that of the last user.
+  document.title = "Logmesh";
   try {
     const state = await resume();
     if (state === "open") showLogs();

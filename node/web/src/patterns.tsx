@@ -8,7 +8,7 @@ import { count, moment, plural, visible } from "./format";
 import { focusActive } from "./list";
 import { quote, withStage } from "./logql";
 import { ask, bounds, type Reply } from "./node";
-import { type Answer, answer, fits, note, place, showTab, untilStopped } from "./search";
+import { type Answer, answer, fits, note, place, runTyped, showTab, untilStopped } from "./search";
 import { type Range, stepOf } from "./time";
 
 interface Pattern {
@@ -161,7 +161,9 @@ function covers(pattern: string, other: string): boolean {
 }
 
 async function filter(op: "|>" | "!>", pattern: string): Promise<void> {
-  const query = withPattern(place.value.query, op, pattern, current.value!.patterns);
+  const { patterns } = current.value!;
+  await runTyped();
+  const query = withPattern(place.value.query, op, pattern, patterns);
   await refine({ query, tab: op === "|>" ? "lines" : "patterns" });
   if (op === "|>") focusActive();
   else document.getElementById("patterns")?.focus();

@@ -4,7 +4,7 @@ import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { readTyped } from "./node";
-import { answer } from "./search";
+import { answer, bars } from "./search";
 import { describe, type Range, type Span } from "./time";
 import { canSwitchZone, otherZoneName, switchZone, zoneId, zoneName } from "./zone";
 
@@ -40,8 +40,8 @@ export function RangeButton({ span, range, choose }: RangeProps): VNode {
   };
   const box = useRef<HTMLDivElement>(null);
   const button = useRef<HTMLButtonElement>(null);
-  // The bounds of a moving range change with each answer.
-  answer.value;
+  // The bounds of a moving range change with each answer, and during Live.
+  void [answer.value, bars.value];
   const [name, bounds] = describe(span, range);
   const isShown = isOpen.value;
   useLayoutEffect(() => {
@@ -69,7 +69,7 @@ export function RangeButton({ span, range, choose }: RangeProps): VNode {
     else if (event.key === "Enter" && event.target instanceof HTMLInputElement)
       readTyped({ range: event.target.value || " ", zone: zoneId() }).then(
         ({ since, between }) => reach(between ? { from: Date.parse(between[0]), to: Date.parse(between[1]) } : { since: since! * 1000 }),
-        error => (mistake.value = error.message),
+        error => (mistake.value = error.status === 400 ? `Not a time range: ${error.message}` : error.message),
       );
     else return;
     event.preventDefault();
@@ -95,7 +95,7 @@ export function RangeButton({ span, range, choose }: RangeProps): VNode {
             aria-describedby="range-note"
             placeholder="15m, or 02:55 to 03:01"
           />
-          <p id="range-note">{mistake.value ? `Not a time range: ${mistake.value}` : `Times are ${zoneName()}`}</p>
+          <p id="range-note">{mistake.value || `Times are ${zoneName()}`}</p>
           {CHOICES.map(([name, since]) => (
             <button key={name} type="button" onClick={() => reach({ since })}>
               {name}

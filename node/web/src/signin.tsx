@@ -4,6 +4,7 @@ import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { findProvider, type Provider, visitProvider } from "./oidc";
 import { session, signIn } from "./session";
+import { nodeFlag } from "./shell";
 
 export function SignIn({ reason = session().ended }: { reason?: string }): VNode {
   const [provider, setProvider] = useState<Provider | null>(null);
@@ -41,7 +42,7 @@ export function SignIn({ reason = session().ended }: { reason?: string }): VNode
           <button class={provider ? "btn box" : "btn go"}>Sign in</button>
         </div>
         <p class="dim">
-          An administrator makes one with <code>logmesh token create --right read</code>. If the node requires tokens, the
+          An administrator makes one with <code>logmesh token create --right read{nodeFlag()}</code>. If the node requires tokens, the
           first one is in the file <code>admin.token</code> in its data directory.
         </p>
       </form>

@@ -89,7 +89,7 @@ export function describeBounds({ start, end }: { start: string; end: string }): 
 
 /** Describes a range in words: its length, and its bounds. */
 export function describe(span: Span, [from, to] = rangeOf(span)): [string, string] {
-  const parts = to - from < 5 * 60e3 ? 8 : 5;
+  const parts = to - from >= 5 * 60e3 ? 5 : "from" in span && to - from < 10e3 && (from % 1000 || to % 1000) ? 12 : 8;
   const bounds = between(from, to, parts) + (to - from > TIMED_MAX || offset(from) !== offset(to) ? "" : ` ${zoneName(to)}`);
   return ["since" in span ? `Last ${length(span.since)}` : length(to - from), bounds];
 }

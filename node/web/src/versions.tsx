@@ -2,7 +2,7 @@
 
 import { signal } from "@preact/signals";
 import type { VNode } from "preact";
-import { cut, Problem, refresh, Rows } from "./alerts/parts";
+import { changes, cut, Problem, refresh, Rows } from "./alerts/parts";
 import { usePolled } from "./asked";
 import { Form } from "./dashboards/form";
 import { Dialog } from "./dialog";
@@ -41,12 +41,13 @@ const fail = (error: Error): void => say(sentence(error.message), OFFERED);
 
 interface HistoryProps {
   read: (signal: AbortSignal) => Promise<Version[]>;
-  restore: (version: Version) => Promise<unknown>;
+  /** `present` is the version that the user has seen as the present one. */
+  restore: (version: Version, present: string) => Promise<unknown>;
   onClose: () => void;
 }
 
 export function HistoryDialog({ read, restore, onClose }: HistoryProps): VNode {
-  const { data = [], error } = usePolled(read, PAUSE, null);
+  const { data = [], error } = usePolled(read, PAUSE, changes.value);
   const entry = ({ id, kind, name, version, change, author, saved, removed, editable }: Version): VNode => {
     const own = data.filter(other => other.id === id);
     const facts = [saved && moment(Date.parse(saved)), author, own.some(({ lost }) => lost?.includes(version)) && "lost"];
@@ -66,10 +67,14 @@ export function HistoryDialog({ read, restore, onClose }: HistoryProps): VNode {
       </li>
     );
   };
+  const submit = (chosen: string) => {
+    const old = data.find(it => it.id + it.version === chosen)!;
+    return restore(old, data.find(({ id }) => id === old.id)!.version).finally(refresh);
+  };
   return (
     <Dialog title="History" class="draft narrow versions" onClose={onClose}>
       {close => (
-        <Form submit={chosen => restore(data.find(it => it.id + it.version === chosen)!)} close={close} buttons={null}>
+        <Form submit={submit} close={close} buttons={null}>
           <Rows items={data}>{entry}</Rows>
           <Problem text={error} />
         </Form>
@@ -96,7 +101,7 @@ const opened = signal<Shelf | null>(null);
 
 export function ShelfHistory(): VNode | null {
   const shelf = opened.value;
-  const restore = ({ id, version }: Version) => undo(shelf!, { id, to: version });
+  const restore = ({ id, version: to }: Version, version: string) => undo(shelf!, { id, to, version });
   return shelf && <HistoryDialog read={signal => readVersions(shelf, signal)} restore={restore} onClose={() => (opened.value = null)} />;
 }
 
@@ -107,7 +112,7 @@ export function Changes({ shelf, shown }: { shelf: Shelf; shown: unknown }): VNo
   return data.length ? (
     <div class="changes">
       {[...latest].map(([id, one]) => (
-        <Lost key={id} latest={one} restore={to => undo(shelf, { id, to }).catch(fail)} />
+        <Lost key={id} latest={one} restore={to => undo(shelf, { id, to, version: one.version }).catch(fail)} />
       ))}
       <button type="button" class="btn" onClick={() => (opened.value = shelf)}>
         Earlier versions

@@ -60,6 +60,9 @@ fn a_save_can_name_what_it_replaces_and_files_leave_a_version() {
     let object =
         json!({ "key": { "kind": "view", "tenant": "default", "name": "Slow" }, "content": { "parameters": "a=b" } });
     assert_eq!(post(&client, "/logmesh/v1/objects/batch", &json!({ "objects": [object] })).status, 200);
+    let old = client.json("/logmesh/v1/versions")[1].take();
+    let stale = format!("id={}&version={1}&to={1}", old["id"].as_str().unwrap(), old["version"].as_str().unwrap());
+    assert_eq!(client.post("/logmesh/v1/versions/undo", &[], stale.as_bytes()).unwrap().status, 409);
     client.run("versions undo Slow");
     assert_eq!(client.json("/logmesh/v1/views")[0]["parameters"], "words=two");
 }

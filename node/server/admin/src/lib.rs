@@ -9,10 +9,11 @@ pub mod jobs;
 pub mod objects;
 pub mod quotes;
 pub mod rules;
+pub mod saving;
 mod services;
 pub mod tables;
 pub mod transfer;
 pub mod versions;
 pub mod views;
 
-pub use services::{Services, transfers};
+pub use services::{Services, agreed, transfers};

@@ -8,44 +8,20 @@ mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use logmesh_access::{Grant, Right};
 use logmesh_api::objects::{
     CONCEALED, COPIES, Comparison, Deviation, Key, Kind, Object, RECEIVER_SECRETS, RULE_SECRETS,
 };
 use logmesh_intake::rules::{Definition, is_secret};
-use logmesh_protocol::replica::MemberStatus;
 use logmesh_query::saved_fields::SavedFields;
-use logmesh_runtime::policies::{PolicyError, PolicyTable};
+use logmesh_runtime::policies::PolicyTable;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
 
 use self::rehearsal::Rehearsal;
 use crate::rules::with_saved_fields;
 use crate::services::Services;
 use crate::views::{may_see, read_parameters};
-
-/// Waits until all running members announce the policies of this node. Returns these, and a sentence for each other member.
-pub async fn agreed(services: &Services) -> Result<(Arc<PolicyTable>, Vec<String>), PolicyError> {
-    let deadline = Instant::now() + AGREEMENT_WAIT_MAX;
-    loop {
-        let mut members = services.mesh.ask(|replica, _| replica.members()).await.ok_or(PolicyError::Stopping)?;
-        let (seen, table) = (services.seen.borrow().clone(), services.policies.table());
-        members.retain(|member| {
-            let agrees = seen.view.peers.get(&member.node).is_some_and(|peer| peer.said.policies == table.digest());
-            member.node != services.node && member.state.is_member() && !(member.live && agrees)
-        });
-        if members.iter().all(|member| !member.live) || Instant::now() >= deadline {
-            let doubt = |member: &MemberStatus| {
-                let state = if member.live { "has not confirmed the state of this node" } else { "is away" };
-                format!("the member {} {state}", seen.called(member.node))
-            };
-            return Ok((table, members.iter().map(doubt).collect()));
-        }
-        sleep(POLL_PAUSE).await;
-    }
-}
 
 /// Compares `wanted` with the objects in `table`, and tries to save those that differ in a copy of it. Can take seconds.
 pub fn compare(services: &Services, table: &Arc<PolicyTable>, wanted: Vec<Object>) -> Comparison {
@@ -147,7 +123,3 @@ fn secrets(key: &Key) -> &'static [&'static str] {
         _ => &[],
     }
 }
-
-/// Maximum time to wait until the running members have the same policies.
-const AGREEMENT_WAIT_MAX: Duration = Duration::from_secs(20);
-const POLL_PAUSE: Duration = Duration::from_millis(50);

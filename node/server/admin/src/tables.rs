@@ -23,8 +23,7 @@ use logmesh_runtime::policies::kinds::Kind;
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
 use thiserror::Error;
 
-use crate::objects::agreed;
-use crate::services::Services;
+use crate::services::{Services, agreed};
 
 /// A request that changes the table with this name, of the tenant and of the team in `grant`.
 #[expect(missing_docs, reason = "the names explain themselves")]

@@ -1,44 +1,30 @@
 //! The versions of the things that users share, as rows of the policies.
 //!
 //! Each version has a row of its own, so nodes that change a thing at the same time overwrite nothing. It names the versions
-//! that it includes. If none includes all others, the history has a *fork*, which one node [settles](settle) afterwards.
+//! that it includes. If none includes all others, the history has a *fork*, which one node [settles](crate::saving::settle) afterwards.
 //! A dashboard is only its versions. Views, saved fields and groups of rules also have a [row with their present
-//! content](present).
+//! content](crate::saving::present).
 
 mod history;
 mod merge;
-pub mod present;
 mod surplus;
-#[cfg(test)]
-mod tests;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use logmesh_api::versions::Saved;
-use logmesh_protocol::level::Feature;
 use logmesh_protocol::policy::PolicyRow;
-use logmesh_protocol::replica::Replica;
 use logmesh_runtime::clock::rfc3339;
-use logmesh_runtime::jobs::Outcome;
 use logmesh_runtime::policies::slots::{Layout, Writer};
 use logmesh_runtime::policies::{PolicyError, PolicyTable};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use thiserror::Error;
-use tokio::sync::MutexGuard;
-use tokio::task::spawn_blocking;
-use tokio::time::sleep;
-use tracing::warn;
 
 pub(crate) use self::history::History;
 pub use self::history::Undo;
 pub(crate) use self::merge::merge;
-use crate::dashboards;
-use crate::objects::agreed;
-use crate::services::Services;
 
 /// The versions in one set of slots, and the rows that add further ones.
 pub(crate) struct Versions<'a> {
@@ -67,74 +53,24 @@ pub(crate) struct Version {
     pub(crate) key: String,
     pub(crate) about: Saved,
     /// The time in nanoseconds, but greater than that of all versions that its node knew.
-    order: i64,
+    pub(crate) order: i64,
     /// The version that this one has changed.
-    earlier: Option<String>,
+    pub(crate) earlier: Option<String>,
     /// The versions that it includes. Those of 0.3.0 have no list, and include all of a lower order.
     #[serde(default)]
-    includes: Option<Vec<String>>,
+    pub(crate) includes: Option<Vec<String>>,
     /// The version whose change it takes back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    undoes: Option<String>,
+    pub(crate) undoes: Option<String>,
     /// Whether a node has made it, so that it is no user's change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_automatic: bool,
+    pub(crate) is_automatic: bool,
     /// Stays text, so that a list parses no content. A removal has none.
-    content: Option<Box<RawValue>>,
+    pub(crate) content: Option<Box<RawValue>>,
 }
 
 /// The rows of a change, with its answer.
 pub type Planned<T, E> = Result<(T, Vec<PolicyRow>), E>;
-
-/// Makes the change that `plan` derives from the policies, and records the versions of what it changes. The caller has the
-/// [turn](logmesh_runtime::policies::Policies::operator_turn), so no other change on this node comes between.
-pub async fn write<T: Send + 'static, E: From<PolicyError> + Send + 'static>(
-    services: &Services,
-    _turn: &MutexGuard<'_, ()>,
-    author: Option<String>,
-    plan: impl FnOnce(&PolicyTable, Writer) -> Planned<T, E> + Send + 'static,
-) -> Result<T, E> {
-    let (node, records) = (services.node, services.mesh.level().has(Feature::Versions));
-    let state = move |replica: &Replica, now| (replica.policies().clone(), Writer::of(replica, node, now));
-    let (table, writer) = services.mesh.ask(state).await.ok_or(PolicyError::Stopping)?;
-    // Planning takes too long for the state machine.
-    let planned = spawn_blocking(move || {
-        let (answer, mut rows) = plan(&table, writer)?;
-        rows.extend(if records { present::record(&table, &rows, author.as_ref(), writer) } else { Vec::new() });
-        Ok::<_, E>((answer, rows))
-    });
-    let (answer, rows) = planned.await.map_err(|_| PolicyError::Stopping)??;
-    services.policies.change(move |_, _| Ok::<_, E>(rows)).await?;
-    Ok(answer)
-}
-
-/// Ends each fork with a version that includes its sides. Only the first live member does that, and only when the live members
-/// agree, because the rows of a side arrive one by one.
-pub async fn settle(services: &Services) -> Outcome {
-    let (mut policies, own) = (services.policies.watch(), services.node);
-    loop {
-        sleep(SETTLE_PAUSE).await;
-        let table = policies.borrow_and_update().clone();
-        let writer = Writer { position: 0, members: 1, now: <_>::default() };
-        if spawn_blocking(move || settled(&table, writer)).await?.is_empty() {
-            policies.changed().await?;
-            continue;
-        }
-        let is_first = move |replica: &Replica, _| {
-            replica.members().iter().all(|member| member.node >= own || !member.live || !member.state.is_member())
-        };
-        if services.mesh.ask(is_first).await == Some(true) && agreed(services).await.is_ok() {
-            let plan = |table: &PolicyTable, writer| Ok::<_, PolicyError>(((), settled(table, writer)));
-            let written = write(services, &services.policies.operator_turn().await, None, plan).await;
-            written.unwrap_or_else(|error| warn!(%error, "concurrent changes are not merged yet"));
-        }
-    }
-}
-
-/// Returns the rows that settle the first fork. A single one fits into a message.
-fn settled(table: &PolicyTable, writer: Writer) -> Vec<PolicyRow> {
-    dashboards::settled(table, writer).or_else(|| present::settled(table, writer)).unwrap_or_default()
-}
 
 impl<'a> Versions<'a> {
     pub(crate) fn of(table: &'a PolicyTable, space: Space) -> Self {
@@ -219,7 +155,7 @@ pub enum VersionError {
     Exists,
     #[error("someone has changed or removed it meanwhile; look at it again, and repeat your change")]
     Changed,
-    #[error("the history has no earlier version")]
+    #[error("your last change has no earlier version in the history; restore a version instead")]
     NothingToUndo,
     #[error("you have no change to undo; to take back that of another user, restore a version of the history")]
     NoOwnChange,
@@ -237,5 +173,3 @@ const VERSIONS_MAX: usize = 20;
 const ABOUT_BYTES: usize = 768;
 /// The digits after the number in the id of a version.
 const MARK_DIGITS: usize = 4;
-/// Minimum time between two searches for forks.
-const SETTLE_PAUSE: Duration = Duration::from_millis(500);

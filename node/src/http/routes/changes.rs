@@ -171,7 +171,11 @@ fn histories() -> Vec<Route> {
             text("id", "One of them, whose versions get their content."),
         ])
         .gives(json::<Vec<versions::Saved>>());
-    undos.map(|undo| undo.with(&[ID, OF, TO]).gives(json::<versions::Saved>())).into_iter().chain([list]).collect()
+    undos
+        .map(|undo| undo.with(&[ID, VERSION, OF, TO]).gives(json::<versions::Saved>()))
+        .into_iter()
+        .chain([list])
+        .collect()
 }
 
 fn lookups() -> Vec<Route> {

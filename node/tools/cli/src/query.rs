@@ -510,8 +510,11 @@ mod tests {
     #[test]
     fn what_is_typed_is_what_is_asked() {
         assert_eq!(asked("{a=\"b\"}", &[]), "since=1h&direction=backward");
-        let typed = ["--from", "1970-01-01T00:00:01Z", "--to", "5", "--limit", "7", "--strict", "--step", "60s"];
-        assert_eq!(asked("{a=\"b\"}", &typed), "start=1000000000&end=5&step=1m&direction=backward&strict=true");
+        let typed = ["--from", "1970-01-01T00:00:01Z", "--to", "50000", "--limit", "7", "--strict", "--step", "60s"];
+        assert_eq!(
+            asked("{a=\"b\"}", &typed),
+            "start=1000000000&end=50000000000000&step=1m&direction=backward&strict=true"
+        );
         assert_eq!(asked("vector(1)", &["--instant"]), "direction=backward");
         let typed = ["--instant", "--to", "1970-01-01T00:00:01Z"];
         assert_eq!(asked("vector(1)", &typed), "time=1000000000&direction=backward");
@@ -524,13 +527,13 @@ mod tests {
             (&["--since", "250s"], "since=250s&step=1s"),
             (&["--since", "1h", "--step", "7m"], "since=56m&step=7m"),
             (&["--since", "5s", "--step", "1m"], "since=0ms&step=1m"),
-            (&["--from", "99990500000000", "--step", "3s"], "since=9s&step=3s"),
+            (&["--from", "1970-01-02T03:46:30.5Z", "--step", "3s"], "since=9s&step=3s"),
             (
-                &["--from", "50000000000000", "--to", "50010500000000", "--step", "3s"],
+                &["--from", "1970-01-01T13:53:20Z", "--to", "1970-01-01T13:53:30.5Z", "--step", "3s"],
                 "start=50001500000000&end=50010500000000&step=3s",
             ),
             (
-                &["--to", "50010500000000", "--since", "10s", "--step", "3s"],
+                &["--to", "1970-01-01T13:53:30.5Z", "--since", "10s", "--step", "3s"],
                 "start=50001500000000&end=50010500000000&step=3s",
             ),
             // A step of zero is sent unchanged, because the node refuses it with an explanation.

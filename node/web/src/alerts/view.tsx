@@ -6,6 +6,7 @@ import { usePolled } from "../asked";
 import { FindBar } from "../findbar";
 import { count, plural, visible } from "../format";
 import { caller, mayTry } from "../session";
+import { nodeFlag } from "../shell";
 import { type Figure, Summary } from "../summary";
 import { Changes } from "../versions";
 import { ActiveAlerts, alertsOf } from "./active";
@@ -85,7 +86,7 @@ const NoRules = (): VNode => (
       {mayTry("alert")
         ? "Search for lines under Logs, and click “Alert on this”."
         : "Adding one needs a token with the right “alert”."}{" "}
-      <code>logmesh alerts load FILE</code> adds the rules of a file.
+      <code>logmesh alerts load FILE{nodeFlag()}</code> adds the rules of a file.
       {caller.value?.selector && " An administrator can also give existing rules to your team."}
     </p>
   </div>

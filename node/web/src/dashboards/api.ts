@@ -78,10 +78,10 @@ export const remove = async ({ id, version }: Saved): Promise<Saved> =>
 export const canUndo = ({ id }: Saved): boolean => !!own.get(id)?.length || !!session().token;
 
 /** Takes back a removal or the last change of this user, or restores the version `to`. */
-export async function undo({ id, removed }: Saved, to?: string): Promise<Saved> {
+export async function undo({ id, removed, version }: Saved, to?: string): Promise<Saved> {
   const of = to || removed ? undefined : own.get(id)?.pop();
-  const send = of || to ? post : (path: string, params: Params) => request(path, params, { method: "POST" });
-  return (await send(`${PATH}/undo`, { id, of, to })).json();
+  const send = of ? post : (path: string, params: Params) => request(path, params, { method: "POST" });
+  return (await send(`${PATH}/undo`, { id, of, to, version: to && version })).json();
 }
 
 /** Returns the values of a label in the selected streams, or without a label the names of all. */

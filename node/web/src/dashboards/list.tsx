@@ -9,6 +9,7 @@ import { count, moment, plural, visible } from "../format";
 import { OwnerMark } from "../owners";
 import { HOSTS } from "../readable";
 import { mayTry } from "../session";
+import { nodeFlag } from "../shell";
 import type { Range } from "../time";
 import { Lost } from "../versions";
 import { overviewOf } from "./address";
@@ -99,7 +100,7 @@ const NoneYet = (): VNode => (
     {mayTry("save")
       ? "Save an overview, or search under Logs and click “Add to dashboard”."
       : "Saving one needs a token with the right “save”."}{" "}
-    <code>logmesh dashboard import FILE</code> takes one from Grafana.
+    <code>logmesh dashboard import FILE{nodeFlag()}</code> takes one from Grafana.
   </>
 );
 

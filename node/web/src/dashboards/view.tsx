@@ -148,12 +148,12 @@ function Dialogs({ opened, stored, saved, dashboard: shown, frame, onClose }: Di
       .catch(error => {
         if (!hasStatus(error, 409) || !error.message.includes("meanwhile")) throw error;
         setForce(true);
-        throw new Error(`${error.message}. Save again to replace that change; History keeps it`);
+        throw new Error("someone has changed this part meanwhile. Save again to replace that change; History keeps it");
       });
   const { panels } = dashboard;
   if (opened === null) return null;
   if (opened === "history")
-    return <HistoryDialog read={signal => readHistory(saved.id, signal)} restore={to => stored.change(old => undo(old, to.version))} onClose={onClose} />;
+    return <HistoryDialog read={signal => readHistory(saved.id, signal)} restore={(to, version) => stored.change(old => undo({ ...old, version }, to.version))} onClose={onClose} />;
   if (opened === "settings") {
     const discard = () => stored.change(remove).then(() => openBoard());
     return <SettingsDialog title="Settings" first={dashboard} remove={discard} {...{ submit, onClose }} />;

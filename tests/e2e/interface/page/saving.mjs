@@ -71,6 +71,10 @@ async function twoUsersEditADashboard(open) {
   await button(first, "History").click();
   await first.getByText("Present").waitFor();
   await looks(first, "history");
+  const { dashboard } = await call(`/logmesh/v1/dashboards/${id}`);
+  await first.route("**/dashboard/undo", route => call("/logmesh/v1/dashboard", { id, dashboard: { ...dashboard, name: "Unseen" } }).then(() => route.continue()));
+  await button(first, "Restore").last().click();
+  await first.getByRole("dialog").getByText("meanwhile").waitFor();
 }
 
 /** @param {Open} open */
@@ -190,8 +194,13 @@ async function theNextUserSeesNoEarlierSearch(open) {
     await search(page, words);
     await finds(page, lines);
   }
+  const tab = await page.context().newPage();
+  await tab.goto(page.url());
+  await finds(tab, 1);
   await page.click("#who");
   await button(page, "Sign out").click();
+  await tab.locator("#token").waitFor();
+  await eventually(async () => assert.doesNotMatch(tab.url() + (await tab.title()), /hunter2/));
   await page.fill("#token", process.env.ADMIN_TOKEN);
   await page.keyboard.press("Enter");
   await page.locator(".row").first().waitFor();

@@ -56,6 +56,9 @@ async function typedTextRuns(open) {
   await fill(page, "level:error");
   await liveButton(page).click();
   await finds(page, 300);
+  await fill(page, "refund");
+  await page.getByRole("region", { name: "Levels" }).getByRole("button", { name: /^error/ }).click();
+  await finds(page, 100);
   await fill(page, "order");
   await button(page, "Views").click();
   await page.getByLabel("Find a view").fill("Orders");
@@ -162,6 +165,8 @@ async function theNodeReadsTypedRanges(open) {
   assert(night[1] - night[0] === 20 * MINUTE && night[0] <= Date.now(), night.map(iso).join());
   assert.deepEqual(await read(await page.locator(".ask .range .dim").innerText()), night);
   assert.deepEqual((await read("2026-01-07 18:00 EST to 2026-01-07 19:00 EST")).map(iso), ["2026-01-07T23:00:00.000Z", "2026-01-08T00:00:00.000Z"]);
+  const moment = await read("10:00:00.250 to 10:00:00.750");
+  assert.deepEqual(await read(await page.locator(".ask .range .dim").innerText()), moment);
   await read("500ms");
   assert.equal(param(page, "since"), "0.5s");
   await typeRange(page, "10:00 XYZ to 11:00 XYZ");

@@ -72,14 +72,18 @@ impl TypedTimes {
             return Ok((self.latest(&first, to.min(self.now)).ok_or_else(|| unknown(start))?, to));
         }
         let from = self.latest(&first, self.now).ok_or_else(|| unknown(start))?;
-        let next = self.next(&last, from).filter(|to| to.duration_since(self.now) < FUTURE_MAX);
+        // Equal ends are no whole day.
+        let equal = self.latest(&last, from).filter(|to| *to == from);
+        let next = equal.or_else(|| self.next(&last, from)).filter(|to| to.duration_since(self.now) < FUTURE_MAX);
         Ok((from, next.or_else(|| self.latest(&last, from)).ok_or_else(|| unknown(end))?))
     }
 
     /// Returns a range: a length, two ends, a whole day, or a start.
     pub fn range(&self, typed: &str) -> Result<TypedRange, String> {
         let text = Vec::from_iter(typed.split_whitespace()).join(" ");
-        if let Some(length) = length_of(&text.to_lowercase()) {
+        // As in Grafana, a capital M stands for months.
+        let months = text.strip_suffix('M').map(|number| format!("{number}mo"));
+        if let Some(length) = length_of(&months.as_ref().unwrap_or(&text).to_lowercase()) {
             return Ok(TypedRange::Last(length));
         }
         let (start, end) = match split(&text) {
@@ -129,6 +133,10 @@ impl TypedTimes {
     /// Reads RFC 3339, a Unix time whose size tells its unit, or a time before now.
     fn exact(&self, text: &str) -> Option<Timestamp> {
         if let Ok(number) = text.parse::<i64>() {
+            // People mean an hour or a year with it, and no time in 1970.
+            if (1..=SHORT_NUMBER_MAX).contains(&number) {
+                return None;
+            }
             let mut units = [1_000_000_000, 1_000_000, 1000].into_iter();
             let unit = units.find(|unit| number.unsigned_abs() < UNIX_SECONDS_MAX * (1_000_000_000 / unit));
             return Timestamp::from_nanosecond(i128::from(number) * i128::from(unit.unwrap_or(1))).ok();
@@ -298,6 +306,8 @@ fn unknown(text: &str) -> String {
     )
 }
 
+/// The greatest number that is no Unix time. Only 0 stands for the beginning of 1970.
+const SHORT_NUMBER_MAX: i64 = 9999;
 /// The days of a month in a length, such as `last month`.
 const MONTH_DAYS: u32 = 30;
 /// Days that are tried for a date without a year. February 29 can be eight years ago.

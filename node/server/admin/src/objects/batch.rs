@@ -20,8 +20,8 @@ use logmesh_runtime::policies::{PolicyError, PolicyTable};
 use logmesh_settings::config::check_tenant;
 
 use super::rehearsal::Rehearsal;
+use crate::saving;
 use crate::services::Services;
-use crate::versions;
 
 /// Checks an object as the route of its kind does. The lines of `range` translate the words of a group.
 pub async fn prepare(services: &Services, object: Object, range: TimeRange) -> Result<Object, QueryError> {
@@ -44,7 +44,7 @@ pub async fn commit(services: &Arc<Services>, batch: Batch, author: Option<Strin
     let plan = move |table: &PolicyTable, writer| {
         rows(&shared, &Arc::new(table.clone()), batch, writer, by).map(|rows| ((), rows)).map_err(PolicyError::Refused)
     };
-    versions::write(services, &services.policies.operator_turn().await, author, plan).await
+    saving::write(services, &services.policies.operator_turn().await, author, plan).await
 }
 
 fn rows(

@@ -28,7 +28,7 @@ impl<'v> History<'v> {
     }
 
     /// Returns the versions that no other includes.
-    pub(super) fn heads(&self) -> impl Iterator<Item = &'v Version> {
+    pub(crate) fn heads(&self) -> impl Iterator<Item = &'v Version> {
         self.0.iter().copied().filter(|version| !self.0.iter().any(|other| other.includes(version)))
     }
 

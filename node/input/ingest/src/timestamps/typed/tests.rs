@@ -22,7 +22,7 @@ fn ranges_are_the_latest_that_fit() {
     for (texts, expected) in [
         ("500ms", "500ms"),
         ("90m|1.5h|Last 1 h 30 min|past 90 minutes|now-90m|now-90m to now|90m ago|since 90m", "5400s"),
-        ("last month|1mo|30 days", "2592000s"),
+        ("last month|1mo|now-1M|30 days", "2592000s"),
         ("last hour|1\u{a0}h", "3600s"),
         (
             "10:00 UTC to 11:00 UTC|10:00 – 11:00 UTC|11:00-12:00|11am to 12 PM|10:00Z..11:00",
@@ -59,11 +59,14 @@ fn a_doubtful_text_is_refused_with_its_cause() {
     for (texts, cause) in [
         ("10:00 to 11:00 CST|10:00 Europe/Bärlin to now|10:00 Europe/Atlantis", "zone|is not a time"),
         (
-            "10:00 XYZ to 11:00|soon||07.01.27|1/7|Feb 30|25:00|2027-13-01|s|é–é|2027-01-08T10:00[Nowhere]",
+            "10:00 XYZ to 11:00|9 to 11am|1300 to 1330|soon||07.01.27|1/7|Feb 30|25:00|2027-13-01|s|é–é|2027-01-08T10:00[Nowhere]",
             "is not a time",
         ),
         ("800", "needs a unit"),
-        ("Jan 7 18:00 to Jan 7 17:00|Dec 17 to Dec 16|now to yesterday|2030-01-01 10:00", "does not end after"),
+        (
+            "Jan 7 18:00 to Jan 7 17:00|Dec 17 to Dec 16|now to yesterday|10:00 to 10:00|2030-01-01 10:00",
+            "does not end after",
+        ),
     ] {
         for text in texts.split('|') {
             let said = read(&in_zone("Europe/Berlin"), text);

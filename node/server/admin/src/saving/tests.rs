@@ -3,12 +3,14 @@
 use logmesh_access::Grant;
 use logmesh_alerts::groups::{self, StoredGroup};
 use logmesh_api::dashboards::{Dashboard, Save};
+use logmesh_api::versions::Saved;
 use logmesh_protocol::time::Timestamp;
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 use serde_json::json;
 
 use super::*;
 use crate::dashboards::{Client, DashboardError, Dashboards, Edit};
+use crate::versions::{Undo, VersionError};
 
 /// The policies of a node.
 #[derive(Clone, Default)]
@@ -101,10 +103,10 @@ fn a_fork_keeps_changes_of_different_parts_and_names_the_side_that_it_loses() {
         ("b1", "a1 b2", "b2", None),
         ("a15 b1", "a2 b1", "a25 b1", None),
         ("a1 b1 c1", "a2 b1 c1", "a2 b1 c1", None),
-        ("a2 b1 c1", "a3 b1", "a3 b1 c1", Some("a2 b1 c1 z1")),
-        ("a2 b1", "b1", "b1", Some("a2 b1 z1")),
-        ("b1", "a2 b1", "a2 b1", Some("b1 z1")),
-        ("a15 b1", "a16 b1", "a16 b1", Some("a15 b1 z1")),
+        ("a2 b1 c1", "a3 b1", "a3 b1 c1", Some("a2 b1 c1 z9")),
+        ("a2 b1", "b1", "b1", Some("a2 b1 z9")),
+        ("b1", "a2 b1", "a2 b1", Some("b1 z9")),
+        ("a15 b1", "a16 b1", "a16 b1", Some("a15 b1 z9")),
     ] {
         let mut one = Side::default();
         one.save("ann", "a1 b1", None).unwrap();
@@ -115,7 +117,7 @@ fn a_fork_keeps_changes_of_different_parts_and_names_the_side_that_it_loses() {
         let lost = Vec::from_iter(restored.map(|_| side.version.clone()));
         assert_eq!((&*panels_of(&one.present()), &one.present().lost), (merged, &lost), "{earlier}, {later}");
         assert_eq!(
-            one.save("bob", &format!("{merged} z1"), None).unwrap().lost,
+            one.save("bob", &format!("{merged} z9"), None).unwrap().lost,
             lost,
             "only a restore ends the notice"
         );
@@ -154,14 +156,14 @@ fn a_stale_change_and_an_undo_keep_the_changes_of_others() {
     let first = node.save("ann", "a1 b1", None).unwrap();
     node.save("ann", "b1", Some(&first)).unwrap();
     for _ in 0..2 {
-        assert_eq!(panels_of(&node.save("bob", "a1 b2 c1", Some(&first)).unwrap()), "b2 c1");
+        assert_eq!(panels_of(&node.save("bob", "a1 b2 c7", Some(&first)).unwrap()), "b2 c7");
     }
     assert!(matches!(node.save("cy", "a1 b3", Some(&first)), Err(DashboardError::Changed(_))));
     assert_eq!(node.undo("cy", None), Err(VersionError::NoOwnChange.into()));
-    assert_eq!(node.undo("ann", None).unwrap(), "a1 b2 c1");
-    node.save("ann", "a1 b3 c1", None).unwrap();
+    assert_eq!(node.undo("ann", None).unwrap(), "a1 b2 c7");
+    node.save("ann", "a1 b3 c7", None).unwrap();
     assert_eq!(node.undo("bob", None), Err(VersionError::Overtaken.into()));
-    assert_eq!(["ann", "bob"].map(|user| node.undo(user, None).unwrap()), ["a1 b2 c1", "a1 b1"]);
+    assert_eq!(["ann", "bob"].map(|user| node.undo(user, None).unwrap()), ["a1 b2 c7", "a1 b1"]);
 }
 
 #[test]

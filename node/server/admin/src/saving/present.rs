@@ -18,8 +18,8 @@ use logmesh_runtime::policies::{PolicyError, PolicyTable};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{History, Planned, Space, Undo, Version, VersionError, Versions};
 use crate::dashboards::Client;
+use crate::versions::{History, Planned, Space, Undo, Version, VersionError, Versions, expect};
 use crate::views::{Views, may_see};
 
 /// A thing as its row has it. The content lacks its author and its time.
@@ -48,7 +48,7 @@ pub fn list(table: &PolicyTable, client: &Client, kind: Option<&str>, id: Option
 pub fn undo(
     table: &PolicyTable,
     client: &Client,
-    (id, undo): (&str, &Undo),
+    (id, expected, undo): (&str, Option<&str>, &Undo),
     writer: Writer,
 ) -> Planned<Saved, VersionError> {
     let mut versions = Versions::of(table, SPACE);
@@ -62,6 +62,8 @@ pub fn undo(
             "groups of rules need the right alert, and views and fields the right save",
         ));
     }
+    let listed = versions.history(id).0.into_iter().find(|version| sees(client, &version.about));
+    expect(expected, listed.map(|version| &*version.about.version))?;
     let parent = version_for(&mut versions, &present, writer)?;
     let mut history = versions.history(id);
     history.0.retain(|version| sees(client, &version.about));
