@@ -18,9 +18,6 @@ use super::join::JOIN_WAIT;
 /// node then checks it when it has joined.
 pub(super) async fn resolve(config: &Config, gossip: &Gossip) -> Result<String, ReplaceError> {
     let (wanted, mut snapshots) = (&config.replace, gossip.watch());
-    if config.own.seeds.is_empty() && config.own.secret_file.is_none() {
-        return Err(ReplaceError::Alone);
-    }
     info!(replace = wanted, "looking for the lost node before joining");
     while timeout(JOIN_WAIT, snapshots.wait_for(|snapshot| snapshot.peers.iter().any(|peer| peer.live))).await.is_err()
     {

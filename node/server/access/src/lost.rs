@@ -27,12 +27,6 @@ pub enum ReplaceError {
     /// Several members have this name.
     #[error("--replace (node.replace): several members have this name: {0}; use the id in brackets")]
     Ambiguous(String),
-    /// The node has neither seeds nor the secret of a mesh.
-    #[error(
-        "--replace (node.replace): this node knows no mesh. Add replace = \"NAME\" to the section [node] of its configuration, \
-         run `logmesh invite` on a member, and run the command that this prints here"
-    )]
-    Alone,
 }
 
 /// Returns the only member with the name, short id or id `wanted` that is not running.
