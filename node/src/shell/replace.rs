@@ -18,6 +18,11 @@ use super::join::JOIN_WAIT;
 /// node then checks it when it has joined.
 pub(super) async fn resolve(config: &Config, gossip: &Gossip) -> Result<String, ReplaceError> {
     let (wanted, mut snapshots) = (&config.replace, gossip.watch());
+    if config.own.seeds.is_empty() {
+        // `logmesh join` needs a running node.
+        warn!("this node knows no mesh, and replaces no node until it joins; run `logmesh invite` on a member");
+        return Ok(wanted.clone());
+    }
     info!(replace = wanted, "looking for the lost node before joining");
     while timeout(JOIN_WAIT, snapshots.wait_for(|snapshot| snapshot.peers.iter().any(|peer| peer.live))).await.is_err()
     {

@@ -106,12 +106,7 @@ pub(super) async fn start(
     let network = Network::start(&config, identity, boot, &secrets).await?;
     network.gossip.set_contacts(contacts.addresses);
     if !config.replace.is_empty() && contacts.names.is_empty() {
-        if config.own.seeds.is_empty() {
-            // `logmesh join` needs a running node.
-            warn!("this node knows no mesh, and replaces no node until it joins; run `logmesh invite` on a member");
-        } else {
-            config.replace = replace::resolve(&config, &network.gossip).await.map_err(RunError::Replace)?;
-        }
+        config.replace = replace::resolve(&config, &network.gossip).await.map_err(RunError::Replace)?;
     }
     config.own.http = port.address;
     log_addresses(node, &config, network.address);

@@ -211,12 +211,12 @@ async function thePageContinuesAfterItsNodeWasKilled(open) {
   await says(alerts, "Complete.");
 }
 
-/** The settings are those of the manual. nginx closes a connection that is silent for two seconds. @param {Open} open */
+/** The settings are those of the manual, under a path prefix. nginx closes a connection that is silent for two seconds. @param {Open} open */
 async function liveWorksBehindNginx(open) {
   const { NGINX, PROXY, SHOTS, REPOSITORY } = process.env;
   const [, location] = /```nginx\n([^`]*)/.exec(readFileSync(`${REPOSITORY}/deploy/manual/guides/security.md`, "utf8"));
   const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(name => `${name}_temp_path .;`).join(" ");
-  const server = `server { listen ${PROXY}; ${location.replace("http://127.0.0.1:3100", nodes[0])} }`;
+  const server = `server { listen ${PROXY}; ${location.replace("location /", "location /logs/").replace("http://127.0.0.1:3100", nodes[0])} }`;
   const http = `http { access_log off; proxy_read_timeout 2s; ${paths} ${server} }`;
   writeFileSync(`${SHOTS}/nginx.conf`, `daemon off; master_process off; pid nginx.pid; events {} ${http}`);
   const nginx = spawn(NGINX, ["-e", "stderr", "-c", "nginx.conf", "-p", SHOTS], { stdio: "ignore" });
