@@ -49,8 +49,9 @@ async function check(page) {
     assert(all.join("").includes(shown.join("")) && shown.length >= Math.min(10, lines.length), `the list has ${shown}`);
     return lines;
   });
-  const [text, logql] = [await query(page), param(page, "query")?.replace('{service_name=~".+"}', "")];
-  assert.equal(text, [logql, param(page, "words")].filter(Boolean).join(" "), "the field");
+  const [words, logql] = [param(page, "words"), param(page, "query")?.replace('{service_name=~".+"}', "") ?? ""];
+  assert.equal(await query(page), words ?? logql, "the field");
+  if (words && logql) await page.locator(".scope", { hasText: logql }).waitFor();
   assert.deepEqual(await downloaded(page), lines, "the download");
   assert.deepEqual(page.problems, []);
 }
