@@ -1,4 +1,4 @@
-// What this browser keeps between visits. If it refuses to, a choice lasts until the page is closed.
+// Reads and writes the browser's local storage. If that is blocked, a choice lasts until the page is closed.
 
 export function stored(key: string): string | null {
   try {

@@ -279,7 +279,7 @@ fn add_provider(plan: &mut NodePlan) {
         .set("LOGMESH_OIDC_GRANTS", "shop=read+delete:shop, web=read:web, operators=admin");
 }
 
-/// What only some scripts need.
+/// Optional settings of a script.
 #[derive(Default)]
 struct Extras<'a> {
     env: Vec<(&'static str, String)>,

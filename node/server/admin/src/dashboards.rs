@@ -48,7 +48,7 @@ pub enum Edit {
     Undo { id: String, version: Option<String>, undo: Undo },
 }
 
-/// What an edit does.
+/// The result of planning an edit.
 enum Step {
     Add(Box<Version>),
     /// Changes only these rows, and answers with this version.

@@ -1,4 +1,4 @@
-// What the scripts with independent cases share: their runner, and checks of the page against the API.
+// Runs independent cases in a browser, and provides their helpers.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";

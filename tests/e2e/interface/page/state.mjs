@@ -1,4 +1,4 @@
-// What the page shows belongs to its address and to its field, or it says that it does not.
+// The page shows the answer to its address and its query field, or marks the answer as outdated.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

@@ -10,7 +10,7 @@ use super::{Version, VersionError};
 /// The versions of a thing, the latest first.
 pub(crate) struct History<'v>(pub(crate) Vec<&'v Version>);
 
-/// What an undo takes back. By default, it is the client's last change that is not undone, or a removal.
+/// Selects the change to undo. The default is a removal, or the client's last change that is not undone.
 #[derive(Clone, Default)]
 pub struct Undo {
     /// The version whose change is taken back. Later changes stay.
